@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import wraps
+from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from dwd.api.admin.context import AdminContext
@@ -33,6 +34,7 @@ class FeatureContext(AdminContext):
     vfs: str
     """The SQLite VFS of all databases, empty for the system's."""
     paths: Paths
+    device_paths: tuple[Path, ...]
     middleware: Middleware
     health: Health
     tasks: Tasks

@@ -17,7 +17,7 @@ from dwd.runtime.importing import importing
 if TYPE_CHECKING:
     from dwd.features.upgrade.offline.migrator import Run
     from dwd.node.config.settings import Settings
-    from dwd.node.trial import TrialResult
+    from dwd.node.upgrade.trial import TrialResult
 
 
 def about(as_json: JsonFlag = False) -> None:
@@ -101,7 +101,7 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
 def _tried(settings: Settings) -> TrialResult:
     with importing():
         from dwd.node.ownership import become_owner
-        from dwd.node.trial import Trial
+        from dwd.node.upgrade.trial import Trial
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.observability import logs
         from dwd.runtime.os_files import OsFiles
@@ -125,7 +125,7 @@ def migrate(
     A daemon does the same for its stores when it starts and stops. Only this command rewrites the settings file.
     """
     with importing():
-        from dwd.node.migrate import migrate_node
+        from dwd.node.upgrade.migrate import migrate_node
 
     done = migrate_node(config, os.environ, dry_run=dry_run)
     lines = [_line(run, done.version, dry_run=dry_run) for run in done.runs] or ["there is nothing to migrate"]

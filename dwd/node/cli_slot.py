@@ -111,7 +111,7 @@ def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json:
     """Show the installed releases, which of them is active, and how it has fared."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently
-    from dwd.node.slot_listing import listing_of
+    from dwd.node.upgrade.slot_listing import listing_of
 
     listing = listing_of(load_leniently(config, os.environ), ReleaseDirectory(slots))
     say(json.dumps(listing.document()) if as_json else listing.text())
@@ -131,9 +131,9 @@ def activate(
     """
     from dwd.base.releases import Release
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
-    from dwd.node import activation
     from dwd.node.config.load import load_leniently
     from dwd.node.ownership import become_owner
+    from dwd.node.upgrade import activation
     from dwd.runtime.clock import SystemClock
 
     wanted, settings = Release.parse(release), load_leniently(config, os.environ)
@@ -201,7 +201,7 @@ def run(
         from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
         from dwd.features.upgrade.slots.supervisor import Timeouts
         from dwd.node.config.load import load_leniently
-        from dwd.node.supervision import configure_log, supervise
+        from dwd.node.upgrade.supervision import configure_log, supervise
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import notifier_from
 

@@ -28,11 +28,11 @@ from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.node.offline import migrated
 from dwd.node.ports import Ports
 from dwd.node.recoveries import audit as audit_recovery
 from dwd.node.shutdown import GracefulShutdown
 from dwd.node.storage import Storage
+from dwd.node.upgrade.offline import migrated
 from dwd.node.version_guard import guard_version
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier

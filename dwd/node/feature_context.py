@@ -67,6 +67,7 @@ def feature_context(
         files=node_context.files,
         vfs=node_context.vfs,
         paths=node_context.paths,
+        device_paths=tuple(device.path for device in node_context.settings.devices),
         middleware=node_context.middleware,
         health=health_of(node_context.identity.node_id, network, metadata, background),
         tasks=background.tasks,

@@ -44,7 +44,7 @@ async def start_features(context: FeatureContext, features: Iterable[Feature]) -
 async def running_workers(context: FeatureContext, features: Iterable[Feature]) -> AsyncIterator[None]:
     """Runs the declared workers until the block ends."""
     runner, view = context.workers, context.meta.view
-    workers = [LazyWorker(spec, context) for feature in features for spec in feature.workers]
+    workers = [LazyWorker(spec, context) for feature in features for spec in feature.workers if spec.exists(context)]
 
     def wake_due() -> None:
         for worker in workers:

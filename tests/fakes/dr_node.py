@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import ClusterId, JobId, NodeId
-from dwd.features.backup import wiring
-from dwd.features.backup.context import DrContext
+from dwd.features.backup import startup, wiring
+from dwd.features.backup.context import DrContext, dr_context
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.kinds import JobKind
@@ -97,8 +97,9 @@ async def dr_node(
 
 def backup_kinds(parts):
     """Starts the backup feature as a node does, and returns its job kinds."""
-    components = {wiring.dr_context: parts, JobRunner: SimpleNamespace()}
+    components = {dr_context: parts, JobRunner: SimpleNamespace()}
     paths = Paths(identity=parts.scratch, data=parts.scratch)
     context = FakeContext(meta=parts.meta, health=Health(), paths=paths, components=components)
-    wiring.start(context)
-    return wiring.job_kinds(context)
+    kinds = wiring.job_kinds(context)
+    startup.start(context)  # last, so that requests pass through LazyRestores, as on a node that runs no job
+    return kinds

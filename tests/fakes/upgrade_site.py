@@ -108,7 +108,7 @@ class Site:
             self._boot(name)
         self._operator = JobNode(self.cluster, NodeId(0))
         self.jobs, self.desk, _ = self._built(self._operator)
-        self.book = self.desk.book
+        self.store = self.desk.store
 
     # What tests do.
 
@@ -141,10 +141,10 @@ class Site:
 
     @property
     def upgrade(self) -> Upgrade:
-        return self.book.known(self)[-1]
+        return self.store.known(self)[-1]
 
     def passages(self) -> list[NodeUpgrade]:
-        return self.book.known_passages(self, self.upgrade.number)
+        return self.store.known_passages(self, self.upgrade.number)
 
     def releases(self) -> set[str]:
         return {one.runs for one in self.machines.values()}
@@ -322,7 +322,7 @@ class Site:
         node.start(kinds)
         context = copy_context()
         context.run(LIFE.set, node.life)
-        tending = PostUpgradeWorker(self._parts(node), copy=self, jobs=lambda: jobs)
+        tending = PostUpgradeWorker(self._parts(node), copy=self, jobs=jobs)
         context.run(node.tasks.spawn, _tend(tending), name="tending")
 
     def _parts(self, node: JobNode) -> UpgradeContext:
@@ -331,7 +331,7 @@ class Site:
             node=node.id,
             meta=meta,
             clock=self.clock,
-            book=UpgradeStore(meta, self.clock),
+            store=UpgradeStore(meta, self.clock),
             cluster=self,
             method=Method.SLOTS,
             switcher=lambda _method: self,
@@ -349,7 +349,7 @@ class Site:
         )
         jobs = JobStore(meta=parts.meta, kinds=kinds, clock=self.clock)
         unasked: Any = None
-        return jobs, UpgradeService(parts, jobs=lambda: jobs, findings=findings, migrations=unasked), kinds
+        return jobs, UpgradeService(parts, jobs=jobs, findings=findings, migrations=unasked), kinds
 
 
 @dataclass

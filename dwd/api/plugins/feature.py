@@ -78,6 +78,8 @@ class WorkerSpec:
     when: Condition = always
     pace: float = PACE_DEFAULT
     wakes_on: frozenset[Part] = frozenset()
+    exists: Condition = always
+    """It is tested once, when the node starts. Where it does not hold, the worker is not even listed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
+from dwd.features.context import FeatureContext, per_node
 from dwd.meta.client import MetaClient
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
@@ -53,3 +55,20 @@ class DrContext:
     def records(self, kind: str, shape: type[V]) -> Records[V]:
         """Returns the records of a kind, such as "backup.policy"."""
         return Records(kind, shape, meta=self.meta, ring=self.ring, clock=self.clock)
+
+
+@per_node
+def dr_context(context: FeatureContext) -> DrContext:
+    names = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)
+    return DrContext(
+        portable=names,
+        local=frozenset(CATALOGUE) - names,
+        cluster=context.cluster,
+        node=context.node,
+        objects=context.regions.objects,
+        ring=context.keyring(),
+        remotes=context.get(Remotes),
+        scratch=context.paths.scratch,
+        own_directories=(context.paths.data, context.paths.identity, *context.device_paths),
+        jobs=context.jobs,
+    )

@@ -39,17 +39,17 @@ FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
 _MIRROR = "bucket.mirror"
 
 
-async def save_control(parts: DrContext, scope: Scope) -> SavedControl:
+async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
     """Returns control with every change that was acknowledged before the call. Raises what asking control raises.
 
     The scope of one bucket holds that bucket, its owner's name and the names of the named keys. It holds no secret,
     because the owner's access keys open other buckets too.
     """
-    meta, view = parts.meta, parts.meta.view
-    await meta.refresh_view(deadline=parts.deadline())
-    named = await meta.read(ListNamedKeys(), deadline=parts.deadline())
+    meta, view = dr.meta, dr.meta.view
+    await meta.refresh_view(deadline=dr.deadline())
+    named = await meta.read(ListNamedKeys(), deadline=dr.deadline())
     named_keys = tuple((row.name, row.standing) for row in named.keys)
-    portable, local = _settings(parts)
+    portable, local = _settings(dr)
     if scope.bucket:
         bucket = view.bucket(scope.bucket)
         if bucket is None:
@@ -59,51 +59,51 @@ async def save_control(parts: DrContext, scope: Scope) -> SavedControl:
             users=(owner,), named_keys=named_keys, buckets=(_bucket(view, bucket, portable[bucket.name]),)
         )
     buckets = (_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
-    remotes = await meta.read(ListRemotes(), deadline=parts.deadline())
+    remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
     return SavedControl(
         named_keys=named_keys,
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
-        tokens=tuple([token async for token in _tokens(parts)]),
-        users=tuple([user async for user in _users(parts)]),
+        tokens=tuple([token async for token in _tokens(dr)]),
+        users=tuple([user async for user in _users(dr)]),
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
-        records=await save_records(parts),
-        remotes=tuple(_remote(parts, row) for row in remotes.remotes),
+        records=await save_records(dr),
+        remotes=tuple(_remote(dr, row) for row in remotes.remotes),
     )
 
 
-async def save_records(parts: DrContext) -> SavedRecords:
+async def save_records(dr: DrContext) -> SavedRecords:
     """Returns the records that backups hold, by this node's copy of control."""
-    records, left_out = list[SavedRecord](), list(_left_out(parts.meta.view))
+    records, left_out = list[SavedRecord](), list(_left_out(dr.meta.view))
     for kind, fate in SAVED_RECORDS.items():
-        async for row in record_rows(parts, kind):
+        async for row in record_rows(dr, kind):
             try:
-                records.append(opened_record(parts, row, fate))
+                records.append(opened_record(dr, row, fate))
             except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
                 left_out.append(f"the damaged record {row.path}")
     return SavedRecords(records=tuple(records), left_out=tuple(left_out))
 
 
-async def record_rows(parts: DrContext, kind: str) -> AsyncIterator[RecordRow]:
+async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
     """Yields the records of a kind from this node's copy of control."""
-    after, more = "", parts.meta.view.has_records(kind)
+    after, more = "", dr.meta.view.has_records(kind)
     while more:
         query = ListRecords(prefix=f"{kind}/", after=after, limit=RECORDS_A_TURN)
-        page = await parts.meta.read_nearby(CONTROL_GROUP, query, deadline=parts.deadline())
+        page = await dr.meta.read_nearby(CONTROL_GROUP, query, deadline=dr.deadline())
         more = page.more
         for row in page.records:
             after = row.path
             yield row
 
 
-def opened_record(parts: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
+def opened_record(dr: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
     """Returns a record with its secret, and without its progress. Raises Corrupt, VersionRefused, ValueError."""
     body = row.body
     if fate and fate.progress:
         kept = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}
         body = json.dumps(kept).encode()
-    secret = row.sealed and parts.ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
+    secret = row.sealed and dr.ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
     return SavedRecord(path=row.path, body=body, secret=secret)
 
 
@@ -119,14 +119,14 @@ def _left_out(view: ControlView) -> Iterator[str]:
             yield kind
 
 
-def _settings(parts: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
+def _settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
     """Returns the portable values by bucket, the cluster's under "", and the keys and values of all others."""
     portable, local = defaultdict[str, list[tuple[str, str]]](list), []
-    for row in parts.meta.view.topology().settings:
+    for row in dr.meta.view.topology().settings:
         name, scope = split_key(row.name)
-        if (name in parts.portable or name in FRAMEWORKS) and scope.level in {Level.CLUSTER, Level.BUCKET}:
+        if (name in dr.portable or name in FRAMEWORKS) and scope.level in {Level.CLUSTER, Level.BUCKET}:
             portable[scope.bucket].append((name, row.value))
-        elif name in parts.portable or name in parts.local:
+        elif name in dr.portable or name in dr.local:
             local.append((row.name, row.value))
     return portable, local
 
@@ -144,19 +144,19 @@ def _bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) 
     )
 
 
-async def _users(parts: DrContext) -> AsyncIterator[SavedUser]:
+async def _users(dr: DrContext) -> AsyncIterator[SavedUser]:
     after, more = "", True
     while more:
-        page = await parts.meta.read(ListUsers(after=after), deadline=parts.deadline())
+        page = await dr.meta.read(ListUsers(after=after), deadline=dr.deadline())
         more = page.more
         for row in page.users:
             after = row.name
-            yield await _user(parts, row)
+            yield await _user(dr, row)
 
 
-async def _user(parts: DrContext, row: UserRow) -> SavedUser:
-    ring = parts.ring.for_purpose(access_keys.PURPOSE)
-    found = await parts.meta.read(ListAccessKeys(user=row.name), deadline=parts.deadline())
+async def _user(dr: DrContext, row: UserRow) -> SavedUser:
+    ring = dr.ring.for_purpose(access_keys.PURPOSE)
+    found = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
     keys = tuple(
         SavedAccessKey(
             access_key=key.access_key,
@@ -165,14 +165,14 @@ async def _user(parts: DrContext, row: UserRow) -> SavedUser:
         )
         for key in found.keys
     )
-    quota = parts.meta.view.quota(Holder.USER, row.name)
+    quota = dr.meta.view.quota(Holder.USER, row.name)
     return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys)
 
 
-async def _tokens(parts: DrContext) -> AsyncIterator[ApiTokenRow]:
+async def _tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
     after, more = "", True
     while more:
-        page = await parts.meta.read(ListApiTokens(after=after), deadline=parts.deadline())
+        page = await dr.meta.read(ListApiTokens(after=after), deadline=dr.deadline())
         more = page.more
         for row in page.tokens:
             after = row.token
@@ -180,7 +180,7 @@ async def _tokens(parts: DrContext) -> AsyncIterator[ApiTokenRow]:
                 yield row
 
 
-def _remote(parts: DrContext, row: RemoteRow) -> SavedRemote:
-    ring = parts.ring.for_purpose(remote_keys.PURPOSE)
+def _remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
+    ring = dr.ring.for_purpose(remote_keys.PURPOSE)
     keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.context_of(row.name))
     return SavedRemote(row=replace(row, sealed_keys=b""), keys=keys)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from dwd.base.units import first_few
 from dwd.features.backup.api.backups import policy_infos
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts, Source

@@ -2,34 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS
-from dwd.api.plugins.access import (
-    ADMIN,
-    ADMINS,
-    CONTENTS,
-    NODES_ONLY,
-    READ,
-)
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.backup.usage import has_restores, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
-from dwd.runtime import portable
 from dwd.runtime.pacing import PACE_FULL
 
-
-def _is_ordered(context: Any) -> bool:
-    return portable.exists(context.paths.restore_order)
-
-
+_WORKERS = "dwd.features.backup.wiring:workers"
 _JOBS = "dwd.features.backup.wiring:job_kinds"
 
 FEATURE = Feature(
     name="backup",
     needs=("alerting",),
-    start="dwd.features.backup.wiring:start",
+    start="dwd.features.backup.startup:start",
     services=(
         Service(
             name="Backups",
@@ -69,17 +57,17 @@ FEATURE = Feature(
         JobSpec("backup.verify", CONTENTS, _JOBS),
     ),
     workers=(
-        WorkerSpec("dr.schedule", "dwd.features.backup.wiring:workers"),
-        WorkerSpec("backup.archive", "dwd.features.backup.wiring:workers", pace=PACE_FULL),
-        WorkerSpec("backup.holds", "dwd.features.backup.wiring:workers"),
-        WorkerSpec("backup.watch", "dwd.features.backup.wiring:workers"),
-        WorkerSpec("backup.verdicts", "dwd.features.backup.wiring:workers"),
-        WorkerSpec("restore.sweep", "dwd.features.backup.wiring:workers"),
-        WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", when=_is_ordered),
+        WorkerSpec("dr.schedule", _WORKERS, when=has_records("schedule")),
+        WorkerSpec("backup.archive", _WORKERS, when=has_records("backup.track"), pace=PACE_FULL),
+        WorkerSpec("backup.holds", _WORKERS, when=has_records("backup.track", "backup.deleted_key")),
+        WorkerSpec("backup.watch", _WORKERS, when=has_records("backup.policy")),
+        WorkerSpec("backup.verdicts", _WORKERS, when=has_records("backup.repo")),
+        WorkerSpec("restore.sweep", _WORKERS, when=has_restores),
+        WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", exists=starts_from_backup),
     ),
     extensions=(
         DOCTOR_CHECKS.add("dwd.features.backup.doctor:CHECKS"),
-        CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status"),
+        CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status", when=has_restores),
         REMOTE_CHECKS.add("dwd.features.backup.wiring:check_remote"),
         KEY_WARNINGS.add("dwd.features.backup.wiring:backup_warning"),
         CONSOLE_PAGES.add("dwd.features.backup.pages:PAGES"),

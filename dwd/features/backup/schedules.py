@@ -43,21 +43,21 @@ class Schedule:
     """When the schedule was set. It is 0 where an earlier release did that."""
 
 
-def schedules(parts: DrContext) -> Records[Schedule]:
+def schedules(dr: DrContext) -> Records[Schedule]:
     """Returns the schedules. Their names begin with what they start, as "backup/nightly" does."""
-    return parts.records(KIND, Schedule)
+    return dr.records(KIND, Schedule)
 
 
 async def set_schedule(
-    parts: DrContext, name: str, *, kind: str, arguments: Mapping[str, str], timetable: Timetable, asked_by: str
+    dr: DrContext, name: str, *, kind: str, arguments: Mapping[str, str], timetable: Timetable, asked_by: str
 ) -> Schedule:
     """Keeps a schedule in place of the one of that name. Raises InvalidArgument for a timetable that names no time."""
-    now = parts.clock.unix_ms()
+    now = dr.clock.unix_ms()
     due = timetable.next_after(now)
     made = Schedule(
         kind=kind, arguments=dict(arguments), timetable=timetable, asked_by=asked_by, due_unix_ms=due, set_unix_ms=now
     )
-    await schedules(parts).put(name, made)
+    await schedules(dr).put(name, made)
     return made
 
 
@@ -67,11 +67,11 @@ class Scheduler:
     name = "dr.schedule"
     idle_seconds = 5.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts, self._schedules = parts, schedules(parts)
+    def __init__(self, dr: DrContext) -> None:
+        self._dr, self._schedules = dr, schedules(dr)
 
     async def work(self) -> Progress:
-        meta = self._parts.meta
+        meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(KIND):
             async for kept in self._schedules.each():
                 if (changed := await self._turn(kept)) != kept.value:
@@ -80,7 +80,7 @@ class Scheduler:
 
     async def _turn(self, kept: Kept[Schedule]) -> Schedule:
         """Starts a job that is due, and takes back a time that was set by a clock far ahead."""
-        schedule, now = kept.value, self._parts.clock.unix_ms()
+        schedule, now = kept.value, self._dr.clock.unix_ms()
         try:
             if schedule.due_unix_ms <= now:
                 return await self._started(kept)
@@ -91,19 +91,17 @@ class Scheduler:
         return schedule
 
     async def _started(self, kept: Kept[Schedule]) -> Schedule:
-        parts, schedule = self._parts, kept.value
-        now = parts.clock.unix_ms()
+        dr, schedule = self._dr, kept.value
+        now = dr.clock.unix_ms()
         due, trouble = schedule.timetable.next_after(now), "its window had closed"
         if schedule.timetable.is_open(now):
             try:
                 async with asyncio.timeout(START_SECONDS):
-                    job, _ = await parts.jobs.start(
+                    job, _ = await dr.jobs.start(
                         schedule.kind,
                         schedule.arguments,
-                        agreed="",
-                        force=False,
                         asked_by=schedule.asked_by,
-                        deadline=parts.deadline(),
+                        deadline=dr.deadline(),
                     )
             except TimeoutError:
                 trouble = "making its plan took too long"

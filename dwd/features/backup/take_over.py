@@ -46,24 +46,24 @@ class TakeOverKind:
     name = KIND
 
     def __init__(self, sources: Sources) -> None:
-        self._sources, self._parts = sources, sources.parts
+        self._sources, self._dr = sources, sources.dr
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        parts, repo = self._parts, arguments.get("repo", "")
-        held = records.paused_summary(one.path for one in await records.paused(parts)) or "nothing"
+        dr, repo = self._dr, arguments.get("repo", "")
+        held = records.paused_summary(one.path for one in await records.paused(dr)) or "nothing"
         if arguments == {"discard": "true"}:
             return JobPlan(steps=(DISCARD,), lines=(f"remove for good what restores left paused: {held}",))
         if arguments.keys() != {"repo"}:
             hint = "see `dwctl backup take-over --help`"
             raise InvalidArgument("restore.arguments", "name a repository, or discard what is paused", hint=hint)
-        await require_repo(parts, repo)
-        if why := why_pending(parts):
+        await require_repo(dr, repo)
+        if why := why_pending(dr):
             raise Conflict("restore.pending", why, hint="take over once the restore is done")
         restored = await self._restoration(repo)
         reader = await self._sources.reader(repo)
         newest, stamp = await reader.latest()
         warnings = ["the old cluster is refused by its repositories from now on"]
-        if stamp > restored.started and newest.cluster != parts.cluster:
+        if stamp > restored.started and newest.cluster != dr.cluster:
             warnings.append(f"the old cluster has written to {repo} since the restore {job_name(restored.job)} began")
             if not force:
                 hint = "stop it, or pass --force; never take over from a rehearsal"
@@ -73,7 +73,7 @@ class TakeOverKind:
             f"bring back remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
             f"resume what is paused, and run each backup policy: {held}",
         )
-        return JobPlan(steps=STEPS, lines=lines, warnings=(*warnings, *await lost_ends(parts, repo, reader)))
+        return JobPlan(steps=STEPS, lines=lines, warnings=(*warnings, *await lost_ends(dr, repo, reader)))
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == CONNECT:
@@ -83,11 +83,11 @@ class TakeOverKind:
         elif job.step_name == RESUME:
             await self._resume(job)
         else:
-            for record in await records.paused(self._parts):
+            for record in await records.paused(self._dr):
                 await records.discard(job, record)
 
     async def verify(self, job: RunningJob) -> None:
-        if held := records.paused_summary(one.path for one in await records.paused(self._parts)):
+        if held := records.paused_summary(one.path for one in await records.paused(self._dr)):
             raise Conflict("restore.still_paused", f"another restore has left paused: {held}", hint="take over again")
         repo = job.arguments.get("repo")
         job.conclude((await self._restoration(repo)).taken_over if repo else "nothing is paused any more")
@@ -96,7 +96,7 @@ class TakeOverKind:
         """What was resumed stays."""
 
     async def _restoration(self, repo: str) -> Restoration:
-        found = [kept.value async for kept in restorations(self._parts).each()]
+        found = [kept.value async for kept in restorations(self._dr).each()]
         if whole := [one for one in found if one.repo == repo and one.accounts and one.settled]:
             return whole[-1]
         hint = f"run `dwctl restore {repo} --accounts` first, or `dwctl backup repo attach --take-over`"
@@ -108,53 +108,53 @@ class TakeOverKind:
         for command in Settings(source).connections(await source.control()):
             with suppress(AlreadyExists):
                 await job.control(command)
-        for record in await records.paused(self._parts, Resumed.ON_CONNECT):
-            await records.resume(self._parts, job, record)
+        for record in await records.paused(self._dr, Resumed.ON_CONNECT):
+            await records.resume(self._dr, job, record)
 
     async def _claim(self, job: RunningJob) -> None:
         """Gives the repository the name that the saved policies know it by."""
-        parts, name = self._parts, job.arguments["repo"]
-        if (kept := await repos(parts).find(name)) is None:
+        dr, name = self._dr, job.arguments["repo"]
+        if (kept := await repos(dr).find(name)) is None:
             return
-        secret = repos(parts).secret(kept)
-        for record in await records.paused(parts, Resumed.ON_TAKE_OVER):
+        secret = repos(dr).secret(kept)
+        for record in await records.paused(dr, Resumed.ON_TAKE_OVER):
             if record.path.startswith(_REPOS) and record.secret == secret:
                 saved = from_json(Repo, record.body)
                 if not saved.read_only:
                     location = self._location(saved.location, kept.value.location)
                     await self._become_writer(location, secret)
-                    repo = replace(saved, location=location, added_unix_ms=parts.clock.unix_ms())
-                    await records.resume(parts, job, replace(record, body=to_json(repo)))
-        others = [one async for one in repos(parts).each() if one.name != name and not one.value.read_only]
-        if any(repos(parts).secret(one) == secret for one in others):
-            await remove_repo(parts, name)
+                    repo = replace(saved, location=location, added_unix_ms=dr.clock.unix_ms())
+                    await records.resume(dr, job, replace(record, body=to_json(repo)))
+        others = [one async for one in repos(dr).each() if one.name != name and not one.value.read_only]
+        if any(repos(dr).secret(one) == secret for one in others):
+            await remove_repo(dr, name)
         else:
             await self._become_writer(kept.value.location, secret)
-            await repos(parts).put(name, replace(kept.value, read_only=False), fence=job.fence)
+            await repos(dr).put(name, replace(kept.value, read_only=False), fence=job.fence)
 
     def _location(self, saved: str, present: str) -> str:
         """Prefers the old remote for the same place, because the keys that a restore is given need only read."""
         (old, _, old_path), (new, _, new_path) = saved.partition(":"), present.partition(":")
-        rows = [self._parts.meta.view.remote(name) for name in (old, new)]
+        rows = [self._dr.meta.view.remote(name) for name in (old, new)]
         same = all(rows) and len({row.endpoint for row in rows if row}) == 1
         return saved if same and old_path.strip("/") == new_path.strip("/") else present
 
     async def _become_writer(self, location: str, secret: bytes) -> None:
-        target = await target_at(self._parts, location)
-        await (await open_repository(target, secret, scratch=self._parts.scratch)).take_over(self._parts.cluster)
+        target = await target_at(self._dr, location)
+        await (await open_repository(target, secret, scratch=self._dr.scratch)).take_over(self._dr.cluster)
 
     async def _resume(self, job: RunningJob) -> None:
         """The cursor keeps what operators have to do, from before each record is resumed."""
         tasks: list[str] = json.loads(job.cursor or b"[]")
-        held = await records.paused(self._parts, Resumed.ON_TAKE_OVER)
+        held = await records.paused(self._dr, Resumed.ON_TAKE_OVER)
         for record in sorted(held, key=lambda one: not one.path.startswith(_REPOS)):
             resumed, task = await self._prepared(record)
             if task and task not in tasks:
                 tasks.append(task)
                 await job.report(cursor=_cursor(tasks), flush=True)
-            await (records.resume(self._parts, job, resumed) if resumed else records.discard(job, record))
+            await (records.resume(self._dr, job, resumed) if resumed else records.discard(job, record))
         ends = await self._archive_ends(tasks)
-        names = [kept.name async for kept in policies(self._parts).each()]
+        names = [kept.name async for kept in policies(self._dr).each()]
         for name in names:
             tasks += await self._first_run(job, name)
         if not names:
@@ -163,43 +163,43 @@ class TakeOverKind:
         restored = await self._restoration(job.arguments["repo"])
         said = ("; TO DO: ".join((result, *tasks)), f"the restored state is of {time_of(restored.recovered)}", *ends)
         restored = replace(restored, taken_over="; ".join(said)[:RESULT_CHARACTERS_MAX])
-        await restorations(self._parts).put(numbered(restored.job), restored, fence=job.fence)
+        await restorations(self._dr).put(numbered(restored.job), restored, fence=job.fence)
 
     async def _archive_ends(self, tasks: list[str]) -> list[str]:
         """Records where the old archives end, and returns that in words. Adds a task for a failure or a loss."""
-        parts, said = self._parts, list[str]()
-        for name in [kept.name async for kept in repos(parts).each() if not kept.value.read_only]:
+        dr, said = self._dr, list[str]()
+        for name in [kept.name async for kept in repos(dr).each() if not kept.value.read_only]:
             try:
-                repository = await open_named(parts, name)
-                tasks[:0] = await lost_ends(parts, name, Reader(repository))
-                ends = await record_archive_ends(parts, name, repository)
+                repository = await open_named(dr, name)
+                tasks[:0] = await lost_ends(dr, name, Reader(repository))
+                ends = await record_archive_ends(dr, name, repository)
             except DwError as error:
                 tasks.append(
                     f"repository {name} was not read ({error.message}): `dwctl backup repo attach --take-over`"
                 )
                 continue
-            old = {last.policy: end for last, end in ends if last.cluster != parts.cluster}
+            old = {last.policy: end for last, end in ends if last.cluster != dr.cluster}
             said += (f"the old archive of policy {one} in {name} ends at {time_of(end)}" for one, end in old.items())
         return said
 
     async def _prepared(self, record: SavedRecord) -> tuple[SavedRecord | None, str]:
         """Returns the record as it is to be resumed, if at all, and what operators have to do about it."""
-        parts, name = self._parts, record.path.partition("/")[2]
+        dr, name = self._dr, record.path.partition("/")[2]
         if record.path.startswith(_SCHEDULES):
             schedule = from_json(schedules.Schedule, json.dumps(json.loads(record.body) | {"due_unix_ms": 0}).encode())
             if name.startswith(f"{PRUNE}/"):  # after a disaster, people decide when the old backups may go
                 command = f"dwctl backup repo schedule {name.partition('/')[2]} {PRUNE} '{schedule.timetable.cron}'"
                 return None, f"once the old backups may go, run `{command}`"
-            now = parts.clock.unix_ms()
+            now = dr.clock.unix_ms()
             with suppress(InvalidArgument):  # the scheduler reports a time zone that is missing here
                 schedule = replace(schedule, due_unix_ms=schedule.timetable.next_after(now), set_unix_ms=now)
             return replace(record, body=to_json(schedule)), ""
         if record.path.startswith(_POLICIES):
             repo = from_json(Policy, record.body).repo
-            known = await repos(parts).find(repo)
+            known = await repos(dr).find(repo)
             return record, "" if known else f"policy {name} needs the repository {repo}: `dwctl backup repo add`"
-        saved = replace(from_json(Repo, record.body), added_unix_ms=parts.clock.unix_ms())
-        if await repos(parts).find(name):
+        saved = replace(from_json(Repo, record.body), added_unix_ms=dr.clock.unix_ms())
+        if await repos(dr).find(name):
             return None, f"the name {name} is taken: attach {saved.location} with `dwctl backup repo attach`"
         try:
             if not saved.read_only:
@@ -211,11 +211,9 @@ class TakeOverKind:
 
     async def _first_run(self, job: RunningJob, policy: str) -> Sequence[str]:
         """A continuous policy archives nothing before it has run once."""
-        jobs, deadline = self._parts.jobs, self._parts.deadline()
+        jobs, deadline = self._dr.jobs, self._dr.deadline()
         try:
-            await jobs.start(
-                RUN_KIND, {"policy": policy}, agreed="", force=False, asked_by=KIND, deadline=deadline, fence=job.fence
-            )
+            await jobs.start(RUN_KIND, {"policy": policy}, asked_by=KIND, deadline=deadline, fence=job.fence)
         except LeaseLost:
             raise
         except DwError as error:

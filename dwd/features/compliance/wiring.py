@@ -18,7 +18,7 @@ from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.store import ErasureBlockStore
 from dwd.features.audit.recording.context import AuditContext
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.compliance.classification.audit_levels import required_level
 from dwd.features.compliance.classification.crypto import KeyAges
 from dwd.features.compliance.classification.disposal.backups import backups_holding

@@ -11,9 +11,9 @@ from dwd.api.admin.users import first_admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, parse_job_name
 from dwd.base.job_arguments import with_plain_values
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules, set_schedule
-from dwd.features.backup.wiring import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries, Notes
@@ -35,61 +35,59 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
     """Each node has one."""
 
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, self._dr = context, dr_context(context)
         self._rendering = asyncio.Lock()
 
     async def ListDrills(self, request: pb.ListDrillsRequest, context: Context) -> pb.ListDrillsReply:
-        parts, one = dr_context(self._context), request.scenario
+        dr, one = self._dr, request.scenario
         return pb.ListDrillsReply(
             scenarios=[await self._scenario(name, whole=bool(one)) for name in ([one] if one else SCENARIO_INFO)],
-            canaries=self._canaries(await Canaries(parts).notes()),
-            running=[job_name(row.job) for row in await live_drills(parts)],
-            injected=[kept.value.what async for kept in injections(parts).each()],
-            signer=await Archive(parts).public_key(),
+            canaries=self._canaries(await Canaries(dr).notes()),
+            running=[job_name(row.job) for row in await live_drills(dr)],
+            injected=[kept.value.what async for kept in injections(dr).each()],
+            signer=await Archive(dr).public_key(),
         )
 
     async def GetDrillReport(self, request: pb.GetDrillReportRequest, context: Context) -> pb.DrillReportFile:
-        archive = Archive(dr_context(self._context))
+        archive = Archive(self._dr)
         report, key = await archive.named(request.drill), await archive.signer()
         async with self._rendering:
             content = await asyncio.to_thread(signed, report, request.format or "json", key)
         return pb.DrillReportFile(job=report.job, content=content)
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
-        parts, arguments = dr_context(self._context), {**request.arguments, "scenario": request.scenario}
+        dr, arguments = self._dr, {**request.arguments, "scenario": request.scenario}
         arguments = with_plain_values(KIND, arguments, self._context.clock.unix_ms())
         name = f"{SCHEDULES}{parse_spec(arguments).scenario}"
         if not request.cron:
-            await schedules(parts).remove(name)
+            await schedules(dr).remove(name)
         elif request.scenario == "key-loss":
             raise InvalidArgument("drill.by_hand", "the cluster keeps no escrow key", hint="run key-loss by hand")
         else:
             times = Timetable(cron=request.cron, zone=request.zone or "UTC", window_seconds=request.window_seconds)
             by = str(peer_of(context))
-            await set_schedule(parts, name, kind=KIND, arguments=arguments, timetable=times, asked_by=by)
+            await set_schedule(dr, name, kind=KIND, arguments=arguments, timetable=times, asked_by=by)
         return await self._scenario(request.scenario, whole=False)
 
     async def SetCanaries(self, request: pb.SetCanariesRequest, context: Context) -> pb.CanaryInfo:
         owner = await first_admin(self._context)
-        return self._canaries(await Canaries(dr_context(self._context)).switch(request.every_seconds, owner=owner))
+        return self._canaries(await Canaries(self._dr).switch(request.every_seconds, owner=owner))
 
     async def StopDrills(self, request: pb.StopDrillsRequest, context: Context) -> pb.StopDrillsReply:
-        stopped, left = await stop(dr_context(self._context), parse_job_name(request.job) if request.job else None)
+        stopped, left = await stop(self._dr, parse_job_name(request.job) if request.job else None)
         return pb.StopDrillsReply(stopped=map(job_name, stopped), injected=left)
 
     async def LendDrillIdentity(
         self, request: pb.LendDrillIdentityRequest, context: Context
     ) -> pb.LendDrillIdentityReply:
-        await lend(
-            dr_context(self._context), parse_job_name(request.job), request.identity, deadline=self._context.deadline()
-        )
+        await lend(self._dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
         return pb.LendDrillIdentityReply()
 
     async def _scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:
         made = pb.DrillScenario(name=name, does=scenario_info(name).does)
-        reports = await Archive(dr_context(self._context)).history(name)
+        reports = await Archive(self._dr).history(name)
         made.runs.extend(map(_run, reports if whole else reports[-1:]))
-        if kept := await schedules(dr_context(self._context)).find(SCHEDULES + name):
+        if kept := await schedules(self._dr).find(SCHEDULES + name):
             schedule = kept.value
             made.cron, made.due_unix_ms, made.trouble = schedule.timetable.cron, schedule.due_unix_ms, schedule.trouble
         return made

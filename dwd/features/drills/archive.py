@@ -29,10 +29,10 @@ class Signer:
 class Archive:
     """One drill runs at a time, so there is one draft."""
 
-    def __init__(self, parts: DrContext) -> None:
-        self._reports, self._drafts = parts.records("drill.report", Report), parts.records("drill.draft", Report)
-        self._verdicts, self._view = parts.records("drill.verdict", Point), parts.meta.view
-        self._signers = parts.records("drill.signer", Signer)
+    def __init__(self, dr: DrContext) -> None:
+        self._reports, self._drafts = dr.records("drill.report", Report), dr.records("drill.draft", Report)
+        self._verdicts, self._view = dr.records("drill.verdict", Point), dr.meta.view
+        self._signers = dr.records("drill.signer", Signer)
 
     async def draft(self, job: JobId) -> Report | None:
         """Returns what the job has noted, if it ever began."""

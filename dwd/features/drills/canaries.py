@@ -60,55 +60,55 @@ class Canaries:
     name = "dr.canary"
     idle_seconds = 1.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
-        self._head, self._pages = parts.records(_KIND, Notes), parts.records("drill.canary_page", Notes)
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
+        self._head, self._pages = dr.records(_KIND, Notes), dr.records("drill.canary_page", Notes)
 
     @cached_property
     def _objects(self) -> ObjectService:
         """Has no screen, because no rule on data may stop the canaries."""
-        return ObjectService(replace(self._parts.objects, screen=None))
+        return ObjectService(replace(self._dr.objects, screen=None))
 
     def key(self, slot: int) -> str:
-        return f"{self._parts.cluster}/{slot:02}"
+        return f"{self._dr.cluster}/{slot:02}"
 
     async def notes(self) -> Notes:
         """Returns the newest notes."""
-        kept = await self._head.find(self._parts.cluster)
+        kept = await self._head.find(self._dr.cluster)
         return kept.value if kept else Notes()
 
     async def switch(self, every_seconds: int, *, owner: str) -> Notes:
         """Sets the period, and makes the bucket for `owner`. Raises InvalidArgument, Conflict."""
-        parts = self._parts
+        dr = self._dr
         if every_seconds > EVERY_SECONDS_MAX:
             raise InvalidArgument("drill.canary_period", "canaries are written at least hourly", hint="try 10s")
         if every_seconds:
             with suppress(AlreadyExists):
                 caller = Caller(user=owner, access_key="", admin=True)
-                await self._objects.create_bucket(caller, BUCKET, deadline=parts.deadline())
-            holder = (await fresh_bucket(parts.objects, BUCKET, deadline=parts.deadline())).owner
-            if holder != owner and not ((user := parts.meta.view.user(holder)) and user.admin):
+                await self._objects.create_bucket(caller, BUCKET, deadline=dr.deadline())
+            holder = (await fresh_bucket(dr.objects, BUCKET, deadline=dr.deadline())).owner
+            if holder != owner and not ((user := dr.meta.view.user(holder)) and user.admin):
                 raise Conflict("drill.canary_bucket", f"{BUCKET} belongs to {holder}", hint="have that bucket deleted")
-        now = parts.clock.unix_ms()
+        now = dr.clock.unix_ms()
         return await self._head.update(
-            parts.cluster, lambda old: replace(old or Notes(), every_seconds=every_seconds, switched_unix_ms=now)
+            dr.cluster, lambda old: replace(old or Notes(), every_seconds=every_seconds, switched_unix_ms=now)
         )
 
     async def work(self) -> Progress:
-        meta = self._parts.meta
+        meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(_KIND):
             notes = await self.notes()
-            if 0 < notes.every_seconds * 1000 <= self._parts.clock.unix_ms() - notes.last_unix_ms:
+            if 0 < notes.every_seconds * 1000 <= self._dr.clock.unix_ms() - notes.last_unix_ms:
                 await self.write(notes)
         return Progress.IDLE
 
     async def write(self, notes: Notes) -> None:
         """Writes the canary that follows these notes. One whose outcome stays unknown is written again later."""
-        parts, number = self._parts, notes.count
+        dr, number = self._dr, notes.count
         if len(notes.acknowledged) == PAGE:
             await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
         modified_unix_ms = await self.put(self.key(number % SLOTS), content(number))
-        at = max(parts.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
+        at = max(dr.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
 
         def noted(found: Notes | None) -> Notes:
             old = found or notes
@@ -118,11 +118,11 @@ class Canaries:
                 return replace(old, first=number, acknowledged=(at,))
             return replace(old, acknowledged=(*old.acknowledged, at))
 
-        await self._head.update(parts.cluster, noted)
+        await self._head.update(dr.cluster, noted)
 
     async def put(self, key: str, body: bytes) -> int:
         """Writes an object to the bucket without noting it, and returns its time in Unix ms."""
-        given, deadline = GivenBody(body), self._parts.deadline()
+        given, deadline = GivenBody(body), self._dr.deadline()
         made = await self._objects.put(TRANSFER, BUCKET, key, given, headers=ObjectHeaders(), deadline=deadline)
         return made.modified_unix_ms
 

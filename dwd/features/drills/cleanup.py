@@ -20,32 +20,32 @@ STOP_SECONDS = 4.0
 POLL_SECONDS = 0.1
 
 
-async def live_drills(parts: DrContext) -> tuple[JobRow, ...]:
+async def live_drills(dr: DrContext) -> tuple[JobRow, ...]:
     """Returns the unfinished drills, newest first."""
-    return (await parts.jobs.page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
+    return (await dr.jobs.page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=dr.deadline())).jobs
 
 
-async def stop(parts: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]]:
+async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]]:
     """Cancels one drill or all, and undoes their injected faults from this node. Raises NotFound.
 
     Returns the drills, and the faults that remain after STOP_SECONDS. `Janitor` keeps trying to undo those.
     """
-    deadline = parts.deadline(STOP_SECONDS)
-    chosen = [row.job for row in await live_drills(parts) if job in {None, row.job}]
+    deadline = dr.deadline(STOP_SECONDS)
+    chosen = [row.job for row in await live_drills(dr) if job in {None, row.job}]
     if job is not None and not chosen:
         raise NotFound("drill.not_running", f"{job_name(job)} is no running drill", hint="see `dwctl drill list`")
     for one in chosen:
         with suppress(Conflict):  # it has just ended
-            await parts.jobs.ask(one, JobWish.CANCEL, deadline=parts.deadline())
+            await dr.jobs.ask(one, JobWish.CANCEL, deadline=dr.deadline())
 
     async def left() -> list[str]:
-        return [kept.value.what async for kept in injections(parts).each() if job in {None, kept.value.job}]
+        return [kept.value.what async for kept in injections(dr).each() if job in {None, kept.value.job}]
 
     with suppress(TimeoutError):
-        async with asyncio.timeout(deadline - parts.clock.monotonic()):
-            while await left() or any(row.job in chosen for row in await live_drills(parts)):
+        async with asyncio.timeout(deadline - dr.clock.monotonic()):
+            while await left() or any(row.job in chosen for row in await live_drills(dr)):
                 with suppress(DwError):  # the answer says what stays
-                    await undo_abandoned(parts)
+                    await undo_abandoned(dr)
                 await asyncio.sleep(POLL_SECONDS)
     return chosen, await left()
 
@@ -56,16 +56,16 @@ class Janitor:
     name = "dr.drill_janitor"
     idle_seconds = 3.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
         self._swept = False
 
     async def work(self) -> Progress:
-        parts = self._parts
+        dr = self._dr
         if not self._swept:
-            for root in left_over(parts.scratch):
+            for root in left_over(dr.scratch):
                 await asyncio.to_thread(clear, root)
             self._swept = True
-        if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(INJECTION_KIND):
-            await undo_abandoned(parts)
+        if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(INJECTION_KIND):
+            await undo_abandoned(dr)
         return Progress.IDLE

@@ -32,7 +32,7 @@ class DrillPlan:
 
 
 class Scenario(Protocol):
-    async def outline(self, order: DrillSpec) -> DrillPlan:
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
         """Plans the drill without changing anything. Raises if the drill cannot or must not run."""
         ...
 
@@ -44,15 +44,15 @@ class Scenario(Protocol):
 class DrillRun:
     """One run of a scenario. Its methods add to `report`."""
 
-    def __init__(self, parts: DrContext, job: RunningJob, order: DrillSpec, report: Report) -> None:
-        self.parts, self.job, self.order, self.report = parts, job, order, report
-        self._declared = parts.clock.monotonic()
+    def __init__(self, dr: DrContext, job: RunningJob, spec: DrillSpec, report: Report) -> None:
+        self.dr, self.job, self.spec, self.report = dr, job, spec, report
+        self._declared = dr.clock.monotonic()
 
     async def note(self, text: str, *, then: str = "") -> None:
         """Adds an event to the timeline, durably. `then` says what the job waits for next."""
-        event = Event(unix_ms=self.parts.clock.unix_ms(), text=one_line(text))
+        event = Event(unix_ms=self.dr.clock.unix_ms(), text=one_line(text))
         self.report = replace(self.report, timeline=(*self.report.timeline, event))
-        await Archive(self.parts).keep_draft(self.job, self.report)
+        await Archive(self.dr).keep_draft(self.job, self.report)
         await self.job.report(blocker=then)
 
     def check(self, claim: str, holds: bool, evidence: str) -> None:
@@ -62,11 +62,11 @@ class DrillRun:
 
     def declare(self) -> None:
         """Declares the disaster, which starts the clock."""
-        self._declared = self.parts.clock.monotonic()
+        self._declared = self.dr.clock.monotonic()
 
     def elapsed(self) -> float:
         """Returns the seconds since the disaster."""
-        return round(self.parts.clock.monotonic() - self._declared, 3)
+        return round(self.dr.clock.monotonic() - self._declared, 3)
 
     def recovered(self, basis: str) -> None:
         """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
@@ -84,8 +84,8 @@ class DrillRun:
     async def until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
         """Returns the first good answer. Errors count as bad answers. Raises DwError after PATIENCE_SECONDS."""
         await self.job.report(blocker=what)
-        deadline, last = self.parts.deadline(PATIENCE_SECONDS), ""
-        while self.parts.clock.monotonic() < deadline:
+        deadline, last = self.dr.deadline(PATIENCE_SECONDS), ""
+        while self.dr.clock.monotonic() < deadline:
             try:
                 if good(found := await look()):
                     return found

@@ -31,7 +31,7 @@ class Envelope:
 
 async def borrow(drill: DrillRun) -> bytes:
     """Waits for the identity, and returns it."""
-    envelopes, key, job = drill.parts.records(_KIND, Envelope), X25519PrivateKey.generate(), drill.job
+    envelopes, key, job = drill.dr.records(_KIND, Envelope), X25519PrivateKey.generate(), drill.job
     await envelopes.put(_ONE, Envelope(job=job.id, public=key.public_key().public_bytes_raw()), fence=job.fence)
 
     async def look() -> bytes:
@@ -42,13 +42,13 @@ async def borrow(drill: DrillRun) -> bytes:
     return _SUITE.decrypt(sealed, key)
 
 
-async def lend(parts: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
+async def lend(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
     """Hands the identity over once the drill asks for it. Raises InvalidArgument, NotFound, Conflict."""
     if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
         raise InvalidArgument("drill.identity", "that is no identity", hint="give a file of `dwctl backup keygen`")
-    envelopes = parts.records(_KIND, Envelope)
+    envelopes = dr.records(_KIND, Envelope)
     while (kept := await envelopes.find(_ONE)) is None or kept.value.job != job:
-        if (await parts.jobs.get(job, deadline=parts.deadline())).over or parts.clock.monotonic() > deadline:
+        if (await dr.jobs.get(job, deadline=dr.deadline())).over or dr.clock.monotonic() > deadline:
             name = job_name(job)
             raise Conflict("drill.not_asking", f"{name} asks for no identity", hint=f"see `dwctl job show {name}`")
         await asyncio.sleep(POLL_SECONDS)

@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    ADMIN,
-    OPERATE,
-    READ,
-    RUNNING,
-)
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from functools import cache
+from pathlib import Path
+from typing import Any
 
-_JOBS = "dwd.features.drills.wiring:job_kinds"
+from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.features.alerting.points import ALERT_RULES
+
+_WORKERS = "dwd.features.drills.wiring:workers"
+
+
+@cache
+def _has_leftovers(scratch: Path) -> bool:
+    """It looks only once, because the drills of this process clean up after themselves."""
+    return any(scratch.glob("drill-*"))
+
+
+def _needs_cleanup(context: Any) -> bool:
+    return _has_leftovers(context.paths.scratch) or context.meta.view.has_records("drill.injection")
+
 
 FEATURE = Feature(
     name="drills",
-    needs=("backup", "slo"),
+    needs=("alerting", "backup", "slo"),
     services=(
         Service(
             name="Drills",
@@ -30,12 +41,13 @@ FEATURE = Feature(
             },
         ),
     ),
-    jobs=(JobSpec("drill.run", RUNNING, _JOBS),),
+    jobs=(JobSpec("drill.run", RUNNING, "dwd.features.drills.wiring:job_kinds"),),
     workers=(
-        WorkerSpec("dr.canary", "dwd.features.drills.wiring:workers"),
-        WorkerSpec("dr.drill_janitor", "dwd.features.drills.wiring:workers"),
-        WorkerSpec("drill.watch", "dwd.features.drills.wiring:workers"),
+        WorkerSpec("dr.canary", _WORKERS, when=has_records("drill.canary")),
+        WorkerSpec("dr.drill_janitor", _WORKERS, when=_needs_cleanup),
+        WorkerSpec("drill.watch", _WORKERS, when=has_records("drill.verdict", "schedule/drill")),
     ),
     audited_fields="cron format scenario",
     audited_arguments="rpo rto scenario timeout",
+    extensions=(ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS"),),
 )

@@ -37,18 +37,18 @@ class Injection:
     region: str = ""
 
 
-def injections(parts: DrContext) -> Records[Injection]:
+def injections(dr: DrContext) -> Records[Injection]:
     """Returns the injections, by the names of their drills."""
-    return parts.records(INJECTION_KIND, Injection)
+    return dr.records(INJECTION_KIND, Injection)
 
 
-async def run_child(parts: DrContext, job: RunningJob, kind: str, arguments: Mapping[str, str]) -> JobRow:
+async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mapping[str, str]) -> JobRow:
     """Runs a job on behalf of a drill, never by force. Raises DwError unless it succeeds."""
-    book = parts.jobs
-    plan, digest = await book.plan(kind, arguments, force=False)
+    jobs = dr.jobs
+    plan, digest = await jobs.plan(kind, arguments, force=False)
     command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_by(job.id))
     child = JobId((await job.control(command)).count)
-    while (row := parts.meta.view.job(child)) is None or not row.over:
+    while (row := dr.meta.view.job(child)) is None or not row.over:
         await job.report(blocker=f"{kind} {job_name(child)}")
         await job.wait(POLL_SECONDS)
     if row.state is not JobState.DONE:
@@ -56,45 +56,45 @@ async def run_child(parts: DrContext, job: RunningJob, kind: str, arguments: Map
     return row
 
 
-async def undo(parts: DrContext, job: JobId) -> bool:
+async def undo(dr: DrContext, job: JobId) -> bool:
     """Takes the next step of undoing what a drill injected, and returns whether nothing is left."""
-    kept = await injections(parts).find(job_name(job))
+    kept = await injections(dr).find(job_name(job))
     if kept is None:
         return True
-    book, one = parts.jobs, kept.value
-    live = (await book.page(over=False, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
+    jobs, one = dr.jobs, kept.value
+    live = (await jobs.page(over=False, limit=JOBS_LIVE_MAX, deadline=dr.deadline())).jobs
     if children := [row for row in live if row.asked_by == _by(job)]:
         for row in children:
             if row.kind != "region.failback" and row.state is not JobState.CANCELLING:
                 with suppress(Conflict):  # it has just ended
-                    await book.ask(row.job, JobWish.CANCEL, deadline=parts.deadline())
+                    await jobs.ask(row.job, JobWish.CANCEL, deadline=dr.deadline())
         return False
     if one.node is not None:
-        node = (await parts.meta.read(GetTopology(), deadline=parts.deadline())).node(one.node)
+        node = (await dr.meta.read(GetTopology(), deadline=dr.deadline())).node(one.node)
         if (
             node is not None
             and node.standing is not NodeStanding.ACTIVE
             and not any(_takes_out(row, node) for row in live)
         ):
             command = SetNodeStanding(node=one.node, standing=NodeStanding.ACTIVE)
-            await parts.meta.control(command, deadline=parts.deadline())
-    if one.region and not await _failed_back(parts, one):
+            await dr.meta.control(command, deadline=dr.deadline())
+    if one.region and not await _failed_back(dr, one):
         return False
-    await injections(parts).remove(kept.name)
+    await injections(dr).remove(kept.name)
     return True
 
 
-async def undo_abandoned(parts: DrContext) -> None:
+async def undo_abandoned(dr: DrContext) -> None:
     """Takes a step for each injection whose drill does not run."""
-    async for kept in injections(parts).each():
-        row = (await parts.meta.read(GetJob(job=kept.value.job), deadline=parts.deadline())).job
+    async for kept in injections(dr).each():
+        row = (await dr.meta.read(GetJob(job=kept.value.job), deadline=dr.deadline())).job
         if row is None or row.state is not JobState.RUNNING:
-            await undo(parts, kept.value.job)
+            await undo(dr, kept.value.job)
 
 
-async def _failed_back(parts: DrContext, one: Injection) -> bool:
+async def _failed_back(dr: DrContext, one: Injection) -> bool:
     """Starts the failback, unless the drill's own move is no longer the region's last: a real one must stand."""
-    federation = parts.meta.view.federation()
+    federation = dr.meta.view.federation()
     if federation is None:
         return True
     region = federation.charter.named(one.region)
@@ -102,9 +102,7 @@ async def _failed_back(parts: DrContext, one: Injection) -> bool:
     if not region.successor or not moves or moves[-1].by != _by(one.job):
         return True
     arguments = {"region": one.region, "reason": "drill"}
-    await parts.jobs.start(
-        "region.failback", arguments, agreed="", force=False, asked_by=_by(one.job), deadline=parts.deadline()
-    )
+    await dr.jobs.start("region.failback", arguments, asked_by=_by(one.job), deadline=dr.deadline())
     return False
 
 

@@ -69,33 +69,33 @@ class DrillKind:
 
     def __init__(
         self,
-        parts: DrContext,
+        dr: DrContext,
         scenario_of: Callable[[DrillSpec], Scenario],
         troubles: Callable[[], Awaitable[Sequence[str]]],
     ) -> None:
-        self._parts, self._scenario_of, self._troubles = parts, scenario_of, troubles
-        self._archive, self._canaries = Archive(parts), Canaries(parts)
+        self._dr, self._scenario_of, self._troubles = dr, scenario_of, troubles
+        self._archive, self._canaries = Archive(dr), Canaries(dr)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        order = parse_spec(arguments)
-        forced = force and not order.live
-        for row in await live_drills(self._parts):
+        spec = parse_spec(arguments)
+        forced = force and not spec.live
+        for row in await live_drills(self._dr):
             if row.arguments != arguments_of(arguments):
                 raise Busy("drill.under_way", f"drill {job_name(row.job)} is under way", hint="wait, or stop it")
-        async for kept in injections(self._parts).each():
+        async for kept in injections(self._dr).each():
             raise Busy("drill.under_way", f"{kept.value.what} by drill {kept.name}", hint="see `dwctl drill list`")
         if not forced and (trouble := await self._lasting_trouble()):
-            hint = "mend that first: `dwctl why cluster`" + ("" if order.live else "; or override: --force")
+            hint = "mend that first: `dwctl why cluster`" + ("" if spec.live else "; or override: --force")
             raise SafetyRefused("drill.degraded", f"no drill on a degraded cluster: {trouble}", hint=hint)
-        outline = await self._scenario_of(order).outline(order)
-        require_space(self._parts.scratch, outline.scratch_bytes)
+        outline = await self._scenario_of(spec).outline(spec)
+        require_space(self._dr.scratch, outline.scratch_bytes)
         alarms = "" if forced else "if this cluster degrades or its canaries fail, "
         return JobPlan(
-            steps=(f"rehearse {order.scenario}",),
+            steps=(f"rehearse {spec.scenario}",),
             lines=(
                 *outline.scope,
-                f"objectives: RTO {shown(order.rto_seconds)}, RPO {shown(order.rpo_seconds)}",
-                f"it stops {alarms}if the runner's disk fills, or after {shown(order.timeout_seconds)}",
+                f"objectives: RTO {shown(spec.rto_seconds)}, RPO {shown(spec.rpo_seconds)}",
+                f"it stops {alarms}if the runner's disk fills, or after {shown(spec.timeout_seconds)}",
             ),
             warnings=("forced: the health of this cluster is not watched",) if forced else (),
             details=to_json(_Details(repo=outline.repo, forced=forced)),
@@ -103,15 +103,15 @@ class DrillKind:
 
     async def run(self, job: RunningJob) -> None:
         if await self._archive.draft(job.id) is None:
-            while older := [row for row in await live_drills(self._parts) if row.job < job.id]:
+            while older := [row for row in await live_drills(self._dr) if row.job < job.id]:
                 await job.report(blocker=f"drill {job_name(older[0].job)}")
                 await job.wait(LOOK_SECONDS)
             if repo := from_json(_Details, job.plan.details).repo:
-                await repo_lock.enter(self._parts, repo, job)
+                await repo_lock.enter(self._dr, repo, job)
             drill = await self._begun(job)
             await drill.note(f"the drill began on node {drill.report.runner}")
             report = await self._played(drill)
-            await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._parts.clock.unix_ms()))
+            await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
         await self._conclude(job, "it was paused, or its runner was lost")
 
     async def verify(self, job: RunningJob) -> None:
@@ -125,26 +125,26 @@ class DrillKind:
         await self._conclude(job, "an operator stopped it")
 
     async def _begun(self, job: RunningJob) -> DrillRun:
-        parts, topology = self._parts, self._parts.meta.view.topology()
-        order = replace(parse_spec(job.arguments), repo=from_json(_Details, job.plan.details).repo)
+        dr, topology = self._dr, self._dr.meta.view.topology()
+        spec = replace(parse_spec(job.arguments), repo=from_json(_Details, job.plan.details).repo)
         report = await self._archive.draft(job.id) or Report(
             job=job_name(job.id),
-            scenario=order.scenario,
-            live=order.live,
-            repo=order.repo,
-            cluster=one_line(f"{topology.cluster.name if topology.cluster else ''} ({parts.cluster})"),
-            asked_by=one_line((await parts.jobs.get(job.id, deadline=parts.deadline())).asked_by),
-            runner=one_line(node_name(topology, parts.node)),
+            scenario=spec.scenario,
+            live=spec.live,
+            repo=spec.repo,
+            cluster=one_line(f"{topology.cluster.name if topology.cluster else ''} ({dr.cluster})"),
+            asked_by=one_line((await dr.jobs.get(job.id, deadline=dr.deadline())).asked_by),
+            runner=one_line(node_name(topology, dr.node)),
             scope=tuple(map(one_line, (*job.plan.lines, *job.plan.warnings))),
-            began_unix_ms=parts.clock.unix_ms(),
-            rto=Figure(objective_seconds=order.rto_seconds),
-            rpo=Figure(objective_seconds=order.rpo_seconds),
+            began_unix_ms=dr.clock.unix_ms(),
+            rto=Figure(objective_seconds=spec.rto_seconds),
+            rpo=Figure(objective_seconds=spec.rpo_seconds),
         )
-        return DrillRun(parts, job, order, report)
+        return DrillRun(dr, job, spec, report)
 
     async def _played(self, drill: DrillRun) -> Report:
         """Returns the judged report. Raises LeaseLost only."""
-        limit = asyncio.timeout(drill.order.timeout_seconds)
+        limit = asyncio.timeout(drill.spec.timeout_seconds)
         try:
             async with limit:
                 await self._guarded(drill)
@@ -156,18 +156,18 @@ class DrillKind:
             return broken_off(drill.report, Result.FAILED, error.message)
         except Exception as error:  # noqa: BLE001 - whatever goes wrong, there is a report and the undoing
             if limit.expired():
-                return broken_off(drill.report, Result.TIMED_OUT, f"it took over {shown(drill.order.timeout_seconds)}")
+                return broken_off(drill.report, Result.TIMED_OUT, f"it took over {shown(drill.spec.timeout_seconds)}")
             _log.exception("a drill met an unexpected error", job=drill.report.job)
             return broken_off(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
         return judged(drill.report)
 
     async def _guarded(self, drill: DrillRun) -> None:
         """Plays the scenario beside its guards. The plan was made earlier and elsewhere, so it is checked again."""
-        parts, scenario = self._parts, self._scenario_of(drill.order)
-        require_space(parts.scratch, (await scenario.outline(drill.order)).scratch_bytes)
-        if drill.order.live:
+        dr, scenario = self._dr, self._scenario_of(drill.spec)
+        require_space(dr.scratch, (await scenario.outline(drill.spec)).scratch_bytes)
+        if drill.spec.live:
             await self._require_health()
-        async with scratch_dir(parts.scratch) as place, Server(clock=parts.clock, rng=SystemRng()) as server:
+        async with scratch_dir(dr.scratch) as place, Server(clock=dr.clock, rng=SystemRng()) as server:
             try:
                 async with asyncio.TaskGroup() as tasks:
                     guards = [tasks.create_task(one) for one in (_beat(drill.job, place), self._watch(drill.job))]
@@ -179,10 +179,10 @@ class DrillKind:
 
     async def _watch(self, job: RunningJob) -> None:
         forced = from_json(_Details, job.plan.details).forced
-        latency = LatencyCheck(self._parts.meta, self._parts.clock, self._parts.clock.unix_ms())
+        latency = LatencyCheck(self._dr.meta, self._dr.clock, self._dr.clock.unix_ms())
         while True:
             await asyncio.sleep(LOOK_SECONDS)
-            require_space(self._parts.scratch, 0)
+            require_space(self._dr.scratch, 0)
             if not forced:
                 await self._require_health(latency)
 
@@ -195,10 +195,10 @@ class DrillKind:
         for look in range(BAD_LOOKS_MAX):
             await asyncio.sleep(LOOK_SECONDS if look else 0)
             try:
-                found = [*await self._troubles(), *await burning(self._parts.meta, self._parts.clock)]
+                found = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
                 if latency is not None and (slow := await latency.slowed()):
                     found.append(slow)
-                if (await self._canaries.notes()).overdue(self._parts.clock.unix_ms()):
+                if (await self._canaries.notes()).overdue(self._dr.clock.unix_ms()):
                     found.append("canary writes fail")
             except DwError as error:
                 found = [error.message]
@@ -208,29 +208,29 @@ class DrillKind:
 
     async def _conclude(self, job: RunningJob, otherwise: str) -> None:
         """Undoes and reports. `otherwise` is the reason to give where the rehearsal has not ended by itself."""
-        parts, report = self._parts, (await self._begun(job)).report
+        dr, report = self._dr, (await self._begun(job)).report
         if await self._archive.find(report.scenario, job.id) is not None:
             return
         if not report.ended_unix_ms:
             report = broken_off(report, Result.STOPPED, otherwise)
         if report.live:
             report = with_undoing(report, done=await self._undone(job))
-        report = replace(report, ended_unix_ms=parts.clock.unix_ms())
+        report = replace(report, ended_unix_ms=dr.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
-            await verify_results(parts, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
+            await verify_results(dr, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
         if report.result is not Result.STOPPED:
             figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
-            await count_drill(parts.meta, parts.clock, job=report.job, scenario=report.scenario, figures=figures)
+            await count_drill(dr.meta, dr.clock, job=report.job, scenario=report.scenario, figures=figures)
         await self._archive.file(job, report)
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
         log = _log.info if report.result is Result.PASSED else _log.warning
         log("a drill ended", job=report.job, scenario=report.scenario, result=report.result.value)
 
     async def _undone(self, job: RunningJob) -> bool:
-        deadline = self._parts.deadline(UNDO_SECONDS)
-        while self._parts.clock.monotonic() < deadline:
+        deadline = self._dr.deadline(UNDO_SECONDS)
+        while self._dr.clock.monotonic() < deadline:
             with suppress(DwError):  # the report says so if it lasts, and the janitor shows the error
-                if await undo(self._parts, job.id):
+                if await undo(self._dr, job.id):
                     return True
             await job.report(blocker="the undoing of what the drill injected")
             await job.wait(BEAT_SECONDS)

@@ -40,8 +40,8 @@ class DrillWatch:
     name = "drill.watch"
     idle_seconds = 10.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts, self._archive = parts, Archive(parts)
+    def __init__(self, dr: DrContext) -> None:
+        self._dr, self._archive = dr, Archive(dr)
         self._failed: _Values = []
         self._overdue: _Values = []
         _FAILED.watch(lambda: self._failed)
@@ -49,15 +49,15 @@ class DrillWatch:
 
     async def work(self) -> Progress:
         self._failed, self._overdue = [], []
-        if self._parts.meta.leads(CONTROL_GROUP):
+        if self._dr.meta.leads(CONTROL_GROUP):
             last = self._archive.verdicts()
             self._failed = [(float(one.result is not Result.PASSED), {"scenario": name}) for name, one in last.items()]
             self._overdue = [(seconds, {"scenario": name}) for name, seconds in self._lateness(last)]
         return Progress.IDLE
 
     def _lateness(self, last: dict[str, Point]) -> Iterator[tuple[str, float]]:
-        now = self._parts.clock.unix_ms()
-        for kept in schedules(self._parts).known(self._parts.meta.view):
+        now = self._dr.clock.unix_ms()
+        for kept in schedules(self._dr).known(self._dr.meta.view):
             if kept.name.startswith(SCHEDULES):
                 scenario = kept.name.removeprefix(SCHEDULES)
                 since = max(kept.value.set_unix_ms, last[scenario].began_unix_ms if scenario in last else 0)

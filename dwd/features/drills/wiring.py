@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.cluster.decommission.ports import Fleet
-from dwd.features.backup.context import DrContext
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.drills.canaries import Canaries
 from dwd.features.drills.cleanup import Janitor
@@ -17,24 +15,20 @@ from dwd.features.drills.scenarios.region_failover import CutRegion, PlannedMove
 from dwd.features.drills.scenarios.restores import Restore
 from dwd.features.drills.watch import DrillWatch
 from dwd.meta.jobs.kinds import JobKind
-from dwd.regions.failover.context import FailoverContext
 from dwd.runtime.worker import Worker
 
 
-def drill_kind(parts: DrContext, fleet: Fleet, failover: FailoverContext) -> DrillKind:
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    dr, failover, fleet = dr_context(context), context.regions.failover, context.survival.assessor.survey.fleet
     scratch: dict[str, Scenario] = {
-        **dict.fromkeys(("full-restore", "point-in-time", "key-loss"), Restore(parts)),
+        **dict.fromkeys(("full-restore", "point-in-time", "key-loss"), Restore(dr)),
         "region-failover": CutRegion(),
         "node-loss": KilledNode(),
         "corruption": Corruption(),
-        "quorum-loss": QuorumLoss(parts),
+        "quorum-loss": QuorumLoss(dr),
     }
-    live: dict[str, Scenario] = {"region-failover": PlannedMove(parts, failover), "node-loss": DrainedNode(parts)}
-    return DrillKind(parts, lambda order: (live if order.live else scratch)[order.scenario], fleet.troubles)
-
-
-def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
-    return (drill_kind(dr_context(context), context.survival.assessor.survey.fleet, context.regions.failover),)
+    live: dict[str, Scenario] = {"region-failover": PlannedMove(dr, failover), "node-loss": DrainedNode(dr)}
+    return (DrillKind(dr, lambda spec: (live if spec.live else scratch)[spec.scenario], fleet.troubles),)
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:

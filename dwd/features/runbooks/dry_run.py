@@ -28,20 +28,20 @@ _CHANGING = frozenset({Action.DO, Action.RUN, Action.ASK})
 class DryRun:
     """One dry run."""
 
-    def __init__(self, parts: RunbookContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
-        self._parts, self._webhooks, self._actor, self._secrets = parts, webhooks, actor, secrets
-        self._admin = parts.admin
+    def __init__(self, context: RunbookContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
+        self._context, self._webhooks, self._actor, self._secrets = context, webhooks, actor, secrets
+        self._admin = context.admin
         self._changed = False
 
-    async def of(self, book: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
+    async def of(self, runbook: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
         """Returns the steps, and why the run would fail, if it would. Raises DeadlineExceeded."""
-        interpreter = Interpreter(book, parameters, run="(dry run)", by=self._actor.name)
+        interpreter = Interpreter(runbook, parameters, run="(dry run)", by=self._actor.name)
         entries: dict[str, Entry] = {}
         try:
             async with asyncio.timeout(SECONDS_MAX):
                 while (turn := await in_pool(interpreter.turn, entries, Mode.REHEARSE)).tasks:
                     task = turn.tasks[0]
-                    entry = await self._tried(task, task.entry(len(entries) + 1, self._parts.clock.unix_ms()))
+                    entry = await self._tried(task, task.entry(len(entries) + 1, self._context.clock.unix_ms()))
                     entries[task.path] = entry
                     self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
         except TimeoutError:
@@ -89,7 +89,7 @@ class DryRun:
         role, count = entry.input["role"], entry.input["count"]
         able = [
             row.name
-            for row in self._parts.meta.view.operators().operators
+            for row in self._context.meta.view.operators().operators
             if row.standing is Standing.ENABLED
             and row.role >= Role[role.upper()]
             and f"operator/{row.name}" != self._actor.person

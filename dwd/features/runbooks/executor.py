@@ -49,9 +49,9 @@ _log = structlog.get_logger("dwd.dr")
 class StepExecutor:
     """Executes steps under one lease. `entries` are the steps as they were last recorded."""
 
-    def __init__(self, parts: RunbookContext, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
-        self._parts, self._webhooks, self._job, self._row = parts, webhooks, job, row
-        self._journal, self._admin, self._now = Journal(parts), parts.admin, parts.clock.unix_ms
+    def __init__(self, context: RunbookContext, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
+        self._context, self._webhooks, self._job, self._row = context, webhooks, job, row
+        self._journal, self._admin, self._now = Journal(context), context.admin, context.clock.unix_ms
         self._secrets: dict[str, str] = {}
         self._unsealed: dict[str, bytes] = {}
         self._number = 0
@@ -65,7 +65,7 @@ class StepExecutor:
         self._secrets = await self._journal.secrets(self._job.id)
         unsettled = (one for one in self.entries.values() if one.state in {State.RUNNING, State.DOUBTFUL})
         if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
-            self._shards_fenced = await fence_shards(self._job, self._parts.meta.shards(), seconds=FENCE_SECONDS)
+            self._shards_fenced = await fence_shards(self._job, self._context.meta.shards(), seconds=FENCE_SECONDS)
             if not self._shards_fenced:
                 _log.warning("a shard may still take a call of an earlier runner", job=job_name(self._job.id))
 
@@ -80,16 +80,16 @@ class StepExecutor:
         elif task.stop:
             entry = await self._record(await self._stopped(task, entry))
         elif entry.state is State.RUNNING and not self._repeatable(task):
-            caveat = "" if self._shards_fenced and is_fenced(self._parts, task.step.verb) else f"; {_LATE_CALL}"
+            caveat = "" if self._shards_fenced and is_fenced(self._context, task.step.verb) else f"; {_LATE_CALL}"
             entry = await self._record(in_doubt(entry, f"its runner was interrupted{caveat}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
-            entry = await self._record(self._anew(entry, "its runner was interrupted, so it may arrive twice"))
+            entry = await self._record(self._retried(entry, "its runner was interrupted, so it may arrive twice"))
         while entry.state in OPEN:
             if entry.state in {State.WAITING, State.DOUBTFUL}:
                 entry = await self._heard(task, entry)
             elif entry.state is State.RETRYING:
                 await self._rest_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
-                entry = await self._record(self._anew(entry, entry.error))
+                entry = await self._record(self._retried(entry, entry.error))
             else:
                 entry = await self._record(_or_again(task, await self._attempt(task, entry)))
         _log.info("runbook step ended", job=job_name(self._job.id), step=entry.path, state=entry.state.value)
@@ -142,18 +142,18 @@ class StepExecutor:
             await self._rest(entry)
 
     async def _start(self, task: Task, entry: Entry) -> Entry:
-        step, parts = task.step, self._parts
+        step, context = task.step, self._context
         while (job := await self._insist(partial(self._started, task))) is None:
             actor = await self._starter(step.verb)
             try:
                 async with self._admin.starting(actor, step.verb, self._arguments(task)):
-                    job, joined = await parts.jobs.start(
+                    job, joined = await context.jobs.start(
                         step.verb,
                         self._arguments(task),
                         agreed="",
                         force=step.force,
                         asked_by=actor.name,
-                        deadline=parts.deadline(),
+                        deadline=context.deadline(),
                         fence=self._job.fence,
                     )
             except OutcomeUnknown:
@@ -168,11 +168,11 @@ class StepExecutor:
 
     async def _started(self, task: Task) -> JobId | None:
         """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
-        kept, parts = await self._journal.steps.find(key_of(self._job.id, task.path)), self._parts
+        kept, context = await self._journal.steps.find(key_of(self._job.id, task.path)), self._context
         wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
         while kept and more:
-            page = await parts.jobs.page(
-                over=True, kind=task.step.verb, before=before, limit=20, deadline=parts.deadline()
+            page = await context.jobs.page(
+                over=True, kind=task.step.verb, before=before, limit=20, deadline=context.deadline()
             )
             more = page.more
             for row in page.jobs:
@@ -183,14 +183,14 @@ class StepExecutor:
         return None
 
     async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
-        book, deadline, late = self._parts.jobs, self._parts.deadline, False
-        while not (row := await self._insist(lambda: book.get(job, deadline=deadline()))).over:
+        runbook, deadline, late = self._context.jobs, self._context.deadline, False
+        while not (row := await self._insist(lambda: runbook.get(job, deadline=deadline()))).over:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
             if (late or task.stop) and entry.joined:
                 return failed(entry, f"{job_name(job)} is not over; it goes on, for this run did not start it")
             if (late or task.stop) and row.state is not JobState.CANCELLING:
                 with suppress(Conflict):  # it has ended meanwhile
-                    await self._insist(lambda: book.ask(job, JobWish.CANCEL, deadline=deadline()))
+                    await self._insist(lambda: runbook.ask(job, JobWish.CANCEL, deadline=deadline()))
             await self._rest(entry)
         if row.state is not JobState.DONE:
             why = f"failed: {row.error}" if row.error else "took too long" if late else "was cancelled"
@@ -265,7 +265,7 @@ class StepExecutor:
         await self._job.wait(0)  # raises where the lease has lapsed meanwhile
         return actor
 
-    def _anew(self, entry: Entry, why: str) -> Entry:
+    def _retried(self, entry: Entry, why: str) -> Entry:
         entry = replace(entry, error="", output=None, replies=(), job=None, joined=False, claimed=False)
         earlier = (*entry.earlier, why)[-ATTEMPTS_MAX:]
         return replace(entry, state=State.RUNNING, earlier=earlier, tried_unix_ms=self._now())

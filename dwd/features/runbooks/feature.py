@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    OPERATE,
-    READ,
-    RUNNING,
-    STATUS,
-)
+from dwd.api.plugins.access import OPERATE, READ, RUNNING, STATUS
 from dwd.api.plugins.feature import Feature, JobSpec, Service
 from dwd.api.points import CONSOLE_PAGES
 

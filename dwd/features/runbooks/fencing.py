@@ -31,7 +31,7 @@ _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conf
 """In a `strong` bucket, other regions carry these out too."""
 
 
-def is_fenced(parts: RunbookContext, method: str) -> bool:
+def is_fenced(context: RunbookContext, method: str) -> bool:
     """Returns whether the method changes things only by commands that carry the lease."""
-    voted = method.startswith(_VOTED_ON) and parts.meta.view.federation() is not None
-    return parts.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)
+    voted = method.startswith(_VOTED_ON) and context.meta.view.federation() is not None
+    return context.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -52,20 +52,20 @@ def packed(secrets: Mapping[str, str]) -> bytes:
 class Journal:
     """The records of all runs. Every call raises what `Records` raises."""
 
-    def __init__(self, parts: RunbookContext) -> None:
-        self._parts = parts
-        self.orders = parts.records("runbook.order", Run)
-        self.runs = parts.records("runbook.run", Run)
-        self.steps = parts.records("runbook.step", Entry)
+    def __init__(self, context: RunbookContext) -> None:
+        self._context = context
+        self.orders = context.records("runbook.order", Run)
+        self.runs = context.records("runbook.run", Run)
+        self.steps = context.records("runbook.step", Entry)
 
     async def start(self, run: Run, secrets: Mapping[str, str]) -> JobId:
         """Writes an order, and starts the job that carries it out."""
-        parts, order = self._parts, chance.token_hex(8)
+        context, order = self._context, chance.token_hex(8)
         await self.orders.put(order, run, secret=packed(secrets))
         arguments = {"runbook": run.runbook, "order": order}
         try:
-            job, _ = await parts.jobs.start(
-                JOB_KIND, arguments, agreed="", force=False, asked_by=run.starter.name, deadline=parts.deadline()
+            job, _ = await context.jobs.start(
+                JOB_KIND, arguments, asked_by=run.starter.name, deadline=context.deadline()
             )
         except DwError as error:
             if not isinstance(error, OutcomeUnknown):
@@ -73,12 +73,12 @@ class Journal:
             raise
         return job
 
-    async def require_say(self, role: Role, row: JobRow) -> None:
+    async def require_role(self, role: Role, row: JobRow) -> None:
         """Raises PermissionDenied below the starter's role: resuming and cancelling act with the starter's rights."""
         if role is Role.ADMIN:
             return
         kept = await self.runs.find(key_of(row.job))
-        starter = kept.value.starter if kept else await self._parts.admin.identify(row.asked_by)
+        starter = kept.value.starter if kept else await self._context.admin.identify(row.asked_by)
         if role < starter.role:
             message = f"{job_name(row.job)} is for the role {starter.role.name.lower()} to pause, resume and cancel"
             raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
@@ -113,10 +113,10 @@ class Journal:
 
     async def trim(self, fence: Fence) -> None:
         """Removes the oldest runs that are over, and orders that never became a job."""
-        live = self._parts.jobs.live()
+        live = self._context.jobs.live()
         running = {row.job for row in live}
         await self.runs.trim(RUNS_KEPT, spare=lambda run: run.job in running, details=self.steps, fence=fence)
         named = {argument.value for row in live for argument in row.arguments}
         async for order in self.orders.each():
-            if order.name not in named and order.value.began_unix_ms + ORDER_MS < self._parts.clock.unix_ms():
+            if order.name not in named and order.value.began_unix_ms + ORDER_MS < self._context.clock.unix_ms():
                 await self.orders.remove(order.name, fence=fence)

@@ -32,15 +32,15 @@ def source_of(name: str) -> str:
     return shipped()[name]
 
 
-async def load(parts: RunbookContext, source: str) -> Runbook:
+async def load(context: RunbookContext, source: str) -> Runbook:
     """Raises InvalidArgument."""
-    return await in_pool(parse, source, parts.admin.verbs)
+    return await in_pool(parse, source, context.admin.verbs)
 
 
-def require_known_spellings(parts: RunbookContext, book: Runbook, kept_texts: Mapping[str, str]) -> None:
+def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
-    places = [f"the value in line {line}" for line in book.new_spellings]
-    booleans = (one.name for one in book.parameters if one.type == "boolean" and one.name in kept_texts)
+    places = [f"the value in line {line}" for line in runbook.new_spellings]
+    booleans = (one.name for one in runbook.parameters if one.type == "boolean" and one.name in kept_texts)
     places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
-    if places and parts.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
+    if places and context.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
         raise too_early(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)

@@ -38,20 +38,20 @@ class RunbookKind:
 
     name = JOB_KIND
 
-    def __init__(self, parts: RunbookContext, webhooks: Webhooks) -> None:
-        self._parts, self._webhooks = parts, webhooks
+    def __init__(self, context: RunbookContext, webhooks: Webhooks) -> None:
+        self._context, self._webhooks = context, webhooks
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
-        if sum(row.kind == JOB_KIND for row in self._parts.jobs.live()) >= LIVE_MAX:
+        if sum(row.kind == JOB_KIND for row in self._context.jobs.live()) >= LIVE_MAX:
             raise Busy("runbook.live", f"{LIVE_MAX} runbooks are running", hint="see `dwctl runbook history`")
         source = ""
         if "order" in arguments:
             await self._order(arguments)
         else:
             source = source_of(arguments.get("runbook", ""))
-            bind(book := await load(self._parts, source), _parameters(arguments), {})
-            require_known_spellings(self._parts, book, arguments)
+            bind(runbook := await load(self._context, source), _parameters(arguments), {})
+            require_known_spellings(self._context, runbook, arguments)
         line = f"runs {arguments['runbook']} with the rights of its starter; `dwctl runbook status` shows the steps"
         return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
 
@@ -73,26 +73,26 @@ class RunbookKind:
 
     async def _carry_out(self, job: RunningJob, mode: Mode) -> Run:
         """Returns the run once it is over."""
-        parts, journal = self._parts, Journal(self._parts)
-        row = await parts.jobs.get(job.id, deadline=parts.deadline())
+        context, journal = self._context, Journal(self._context)
+        row = await context.jobs.get(job.id, deadline=context.deadline())
         kept = await journal.runs.find(key_of(job.id))
         run = kept.value if kept else await self._begin(journal, job, row)
         if run.state:
             return run
         if "order" in job.arguments:
             await journal.orders.remove(job.arguments["order"], fence=job.fence)
-        executor = StepExecutor(parts, self._webhooks, job, row)
+        executor = StepExecutor(context, self._webhooks, job, row)
         try:
-            book = await load(parts, run.source)
+            runbook = await load(context, run.source)
             await executor.resume()
-            interpreter = Interpreter(book, run.parameters, run=job_name(job.id), by=row.asked_by)
+            interpreter = Interpreter(runbook, run.parameters, run=job_name(job.id), by=row.asked_by)
             state, outcome = _summed_up(await _drive(job, interpreter, executor, mode), executor.entries, mode)
         except DwError as error:
             if error.retryable or error.code == FENCED:
                 raise
             state, outcome = "failed", f"the run broke off, and was not undone: {error.message}"
         run = replace(
-            run, state=state, outcome=clipped(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=parts.clock.unix_ms()
+            run, state=state, outcome=clipped(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=context.clock.unix_ms()
         )
         await journal.trim(job.fence)
         await journal.close(job.id, run, job.fence)
@@ -109,8 +109,8 @@ class RunbookKind:
             run = Run(
                 runbook=job.arguments["runbook"],
                 source=source,
-                parameters=bind(await load(self._parts, source), _parameters(job.arguments), {})[0],
-                starter=await self._parts.admin.identify(row.asked_by, since=row.created),
+                parameters=bind(await load(self._context, source), _parameters(job.arguments), {})[0],
+                starter=await self._context.admin.identify(row.asked_by, since=row.created),
                 began_unix_ms=stamp_ms(row.created),
             )
         run = replace(run, job=job.id)
@@ -118,7 +118,7 @@ class RunbookKind:
         return run
 
     async def _order(self, arguments: Mapping[str, str]) -> Kept[Run]:
-        order = await Journal(self._parts).orders.find(arguments["order"])
+        order = await Journal(self._context).orders.find(arguments["order"])
         if order is None or arguments != {"order": order.name, "runbook": order.value.runbook}:
             raise NotFound("runbook.no_order", "there is no such order", hint="use `dwctl runbook run`")
         return order

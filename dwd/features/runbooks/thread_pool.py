@@ -15,7 +15,7 @@ Given = TypeVarTuple("Given")
 
 THREADS = 3
 """One more thread than lint and dry runs can occupy."""
-BREATH_SECONDS = 0.000_5
+PAUSE_SECONDS = 0.000_5
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 
@@ -23,12 +23,12 @@ async def in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
     """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
     left = threading.Event()
 
-    def breathe() -> None:
-        if left.wait(BREATH_SECONDS):
+    def pause() -> None:
+        if left.wait(PAUSE_SECONDS):
             raise asyncio.CancelledError
 
     def run() -> V:
-        YIELD_HOOK.set(breathe)
+        YIELD_HOOK.set(pause)
         return work(*arguments)
 
     try:

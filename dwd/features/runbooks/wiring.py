@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.context import RunbookContext
@@ -23,4 +23,4 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
 
 
 async def check_change(context: FeatureContext, role: Role, job: JobRow) -> None:
-    await Journal(runbook_context(context)).require_say(role, job)
+    await Journal(runbook_context(context)).require_role(role, job)

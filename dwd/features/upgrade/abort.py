@@ -19,9 +19,9 @@ WORKING = frozenset({Phase.CANARY, Phase.ROLLING, Phase.ROLLING_BACK})
 REASON_CHARACTERS_MAX = 600
 
 
-async def held(parts: UpgradeContext, job: RunningJob) -> Upgrade:
+async def held(context: UpgradeContext, job: RunningJob) -> Upgrade:
     """Returns the upgrade that the job works on. Raises Conflict where another job has taken it, or it has stopped."""
-    upgrade = await parts.book.require_newest()
+    upgrade = await context.store.require_newest()
     require_held_by(upgrade, job.id)
     if upgrade.phase is Phase.STOPPED:
         raise stopped(upgrade)
@@ -34,19 +34,19 @@ def require_held_by(upgrade: Upgrade, job: int) -> None:
         raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
 
 
-async def keep(parts: UpgradeContext, job: RunningJob, changed: Upgrade) -> Upgrade:
+async def keep(context: UpgradeContext, job: RunningJob, changed: Upgrade) -> Upgrade:
     """Stores the job's changes to the upgrade that it owns."""
 
     def change(old: Upgrade) -> Upgrade:
         require_held_by(old, job.id)
         return replace(changed, reason=changed.reason[:REASON_CHARACTERS_MAX])
 
-    return await parts.book.change(changed.number, change, fence=job.fence)
+    return await context.store.change(changed.number, change, fence=job.fence)
 
 
-async def stop(parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
+async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
     """Stops the upgrade, and returns the job's error. A failed node keeps its restart notices until they expire."""
-    return stopped(await keep(parts, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
+    return stopped(await keep(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 
 
 def stopped(upgrade: Upgrade) -> DwError:
@@ -55,38 +55,38 @@ def stopped(upgrade: Upgrade) -> DwError:
     return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
 
 
-async def roll_back(parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, forced: bool = False) -> Upgrade:
+async def roll_back(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, forced: bool = False) -> Upgrade:
     """Rolls every node back to the source release. Raises Conflict upgrade.stopped if a node fails to switch."""
     if upgrade.phase is Phase.ROLLED_BACK:
         return upgrade
-    rollout = Rollout(parts, job, upgrade, back=True, forced=forced)
+    rollout = Rollout(context, job, upgrade, back=True, forced=forced)
     if trouble := await rollout.run():
-        raise await stop(parts, job, upgrade, trouble.reason)
-    await notices.withdraw(parts, job)
-    return await keep(parts, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
+        raise await stop(context, job, upgrade, trouble.reason)
+    await notices.withdraw(context, job)
+    return await keep(context, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
 
 
 @asynccontextmanager
-async def stopping_on_error(parts: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
+async def stopping_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
     """Stops the upgrade when an error ends its job, so that the record shows the reason."""
     try:
         yield
     except DwError as error:
         if not error.retryable and error.code != FENCED:
-            await _stop_if_held(parts, job, error.message)
+            await _stop_if_held(context, job, error.message)
         raise
 
 
-async def cancelled(parts: UpgradeContext, job: RunningJob) -> None:
+async def cancelled(context: UpgradeContext, job: RunningJob) -> None:
     """Leaves each node on its current release, and returns all nodes to service."""
-    await notices.withdraw(parts, job, own=True)
-    await _stop_if_held(parts, job, f"job {job_name(job.id)} was cancelled")
+    await notices.withdraw(context, job, own=True)
+    await _stop_if_held(context, job, f"job {job_name(job.id)} was cancelled")
 
 
-async def _stop_if_held(parts: UpgradeContext, job: RunningJob, reason: str) -> None:
+async def _stop_if_held(context: UpgradeContext, job: RunningJob, reason: str) -> None:
     def change(old: Upgrade) -> Upgrade:
         is_held = old.job == job.id and old.phase in WORKING
         return replace(old, phase=Phase.STOPPED, reason=reason[:REASON_CHARACTERS_MAX]) if is_held else old
 
-    if (upgrade := await parts.book.newest()) is not None:
-        await parts.book.change(upgrade.number, change, fence=job.fence)
+    if (upgrade := await context.store.newest()) is not None:
+        await context.store.change(upgrade.number, change, fence=job.fence)

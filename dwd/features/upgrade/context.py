@@ -24,7 +24,7 @@ class UpgradeContext:
     node: NodeId
     meta: JobMeta
     clock: Clock
-    book: UpgradeStore
+    store: UpgradeStore
     cluster: Cluster
     method: Method
     """How nodes change their binary if the upgrade's spec names no method."""
@@ -42,7 +42,7 @@ class UpgradeContext:
     async def last_release(self, series: str, method: Method) -> str:
         """Returns the rollback target for nodes switched by hand: the latest installed, or else recorded, release."""
         known = [Release.parse(f"{series}.0")]
-        if (last := await self.book.newest()) is not None:
+        if (last := await self.store.newest()) is not None:
             known.append(Release.parse(last.source if last.going_back else last.order.target))
         installed: list[Release] = []
         with suppress(DwError):  # nodes that are switched by hand may have no supervisor

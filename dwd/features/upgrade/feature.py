@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
-from dwd.api.plugins.access import (
-    ADMIN,
-    ADMINS,
-    OPERATE,
-    READ,
-    RUNNING,
-    STATUS,
-    Access,
-)
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.state import Part
 from dwd.net.middleware.request import Effect
 
 _FINALIZES = {"auto_finalize": "upgrade.finalize"}
+_WORKERS = "dwd.features.upgrade.wiring:workers"
 _JOBS = "dwd.features.upgrade.wiring:job_kinds"
 
 FEATURE = Feature(
     name="upgrade",
-    needs=("backup", "slo", "metrics"),
-    start="dwd.features.upgrade.wiring:start",
+    needs=("alerting", "audit", "backup", "metrics", "slo"),
+    start="dwd.features.upgrade.startup:start",
     services=(
         Service(
             name="RegionUpgrades",
@@ -58,7 +51,7 @@ FEATURE = Feature(
         JobSpec("upgrade.roll", RUNNING, _JOBS, costly_plan=True, starts=_FINALIZES),
         JobSpec("upgrade.rollback", RUNNING, _JOBS, check_start="dwd.features.upgrade.wiring:check_rollback"),
     ),
-    workers=(WorkerSpec("upgrade.tend", "dwd.features.upgrade.wiring:workers", wakes_on=frozenset({Part.JOBS})),),
+    workers=(WorkerSpec("upgrade.tend", _WORKERS, when=has_records("upgrade.run"), wakes_on=frozenset({Part.JOBS})),),
     extensions=(
         DOCTOR_CHECKS.add("dwd.features.upgrade.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),

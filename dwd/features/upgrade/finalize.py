@@ -48,13 +48,13 @@ class Details:
 class FinalizeKind:
     name = FINALIZE
 
-    def __init__(self, parts: UpgradeContext, engine: MigrationEngine) -> None:
-        self._parts, self._book, self._engine = parts, parts.book, engine
+    def __init__(self, context: UpgradeContext, engine: MigrationEngine) -> None:
+        self._context, self._store, self._engine = context, context.store, engine
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         pace, target = _pace_of(arguments), self._engine.newest
         upgrade = await self._open_upgrade()
-        if other := next((row for row in self._parts.meta.view.live_jobs() if row.kind == FINALIZE), None):
+        if other := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
             raise _under_way(other.job)
         active = await self._require_ready()
         lowest = min(ledger.version for ledger in (await self._engine.ledgers()).values())
@@ -95,7 +95,7 @@ class FinalizeKind:
                 hint = "the rehearsal has changed nothing; `dwctl upgrade migrations --dry-run` lists all faults"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
-        active, own = await self._await_automatic_versions(job), await self._parts.live_job(job.id)
+        active, own = await self._await_automatic_versions(job), await self._context.live_job(job.id)
         by = own.asked_by if own else ""
         await self._claim(job, details.number)
         if not details.number and active < details.version:
@@ -122,7 +122,7 @@ class FinalizeKind:
         await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
     async def _open_upgrade(self) -> Upgrade | None:
-        upgrade = await self._book.newest()
+        upgrade = await self._store.newest()
         if upgrade is None or not upgrade.is_open:
             return None
         _require_upgraded(upgrade)
@@ -143,14 +143,14 @@ class FinalizeKind:
         return active
 
     async def _unfinished(self) -> list[MigrationStatus]:
-        standings = [one for one in await self._engine.survey() if one.state is not State.APPLIED]
-        if changed := next((one for one in standings if one.state is State.CHANGED), None):
+        statuses = [one for one in await self._engine.survey() if one.state is not State.APPLIED]
+        if changed := next((one for one in statuses if one.state is State.CHANGED), None):
             raise checksum_changed(str(changed.description), "the ledger of a group")
-        return standings
+        return statuses
 
     async def _claim(self, job: RunningJob, number: int) -> None:
         """Makes the upgrade this job's. From then on no rollback begins until the job is over."""
-        rolls = [row.job for row in self._parts.meta.view.live_jobs() if row.kind == ROLL]
+        rolls = [row.job for row in self._context.meta.view.live_jobs() if row.kind == ROLL]
         if rolls and not number and job.step_name == RAISE:
             message = f"job {job_name(rolls[0])} is about to open an upgrade"
             raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
@@ -161,7 +161,7 @@ class FinalizeKind:
             raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
         if seen is None:
             return
-        if seen.phase is Phase.FINALIZING and await self._parts.live_job(seen.job):
+        if seen.phase is Phase.FINALIZING and await self._context.live_job(seen.job):
             raise _under_way(seen.job)
 
         def change(old: Upgrade) -> Upgrade:
@@ -169,14 +169,14 @@ class FinalizeKind:
             require_held_by(old, seen.job)
             return replace(old, phase=Phase.FINALIZING, job=job.id, reason="")
 
-        await self._book.change(number, change, fence=job.fence)
+        await self._store.change(number, change, fence=job.fence)
 
     async def _record(self, job: RunningJob, series: str, by: str) -> None:
         """Opens the upgrade that was made by hand from that series, before the version rises."""
-        order = UpgradeSpec(target=str(THIS), method=self._parts.method)
-        source = await self._parts.last_release(series, order.method)
+        order = UpgradeSpec(target=str(THIS), method=self._context.method)
+        source = await self._context.last_release(series, order.method)
         made = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
-        await self._book.open(job, made)
+        await self._store.open(job, made)
 
     async def _keep(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
         """Changes the upgrade if this job holds it."""
@@ -185,8 +185,8 @@ class FinalizeKind:
             held = old.job == job.id and old.phase is Phase.FINALIZING
             return replace(old, phase=phase, reason=reason[:REASON_CHARACTERS_MAX]) if held else old
 
-        if (upgrade := await self._book.newest()) is not None:
-            await self._book.change(upgrade.number, change, fence=job.fence)
+        if (upgrade := await self._store.newest()) is not None:
+            await self._store.change(upgrade.number, change, fence=job.fence)
 
 
 def _pace_of(arguments: Mapping[str, str]) -> int:

@@ -77,19 +77,19 @@ class NodeUpgrader:
     """
 
     def __init__(
-        self, parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool, holdup: Holdup
+        self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool, holdup: Holdup
     ) -> None:
-        self._parts, self._job, self._upgrade, self._clock = parts, job, upgrade, parts.clock
+        self._context, self._job, self._upgrade, self._clock = context, job, upgrade, context.clock
         self._back, self._heals, self._holdup = back, heals, holdup
         self._wave: set[str] = set()
-        self._switcher = parts.switcher(upgrade.order.method)
+        self._switcher = context.switcher(upgrade.order.method)
         self._waiting: dict[tuple[str, Stage], _Waiting] = {}
         self.release = upgrade.source if back else upgrade.order.target
 
     async def passages(self) -> dict[str, NodeUpgrade]:
         """Returns the node upgrades in this direction, keyed by node name."""
         return {
-            one.node: one for one in await self._parts.book.passages(self._upgrade.number) if one.back == self._back
+            one.node: one for one in await self._context.store.passages(self._upgrade.number) if one.back == self._back
         }
 
     async def begin(self, wave: Sequence[NodeSnapshot], *, short: int) -> None:
@@ -112,7 +112,7 @@ class NodeUpgrader:
         """Waits until each node is done, has failed or was removed."""
         self._waiting, self._wave = {}, {one.node for one in passages}
         while passages:
-            snapshot = await self._parts.cluster.snapshot()
+            snapshot = await self._context.cluster.snapshot()
             passages = [one for one in passages if one.under_way and one.node in snapshot.nodes]
             if any(one.stage is Stage.LEAVING for one in passages):
                 passages = await self._leave(passages, snapshot)
@@ -130,11 +130,11 @@ class NodeUpgrader:
     async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
         names = [one.node for one in passages if one.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
-        await notices.announce(self._parts, self._job, going, self.release)
+        await notices.announce(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
             noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
             await self._job.report(blocker=f"leaderships and clients leave {first_few(names)}")
-            await self._parts.cluster.hand_over(self._job, going)
+            await self._context.cluster.hand_over(self._job, going)
             await self._job.wait(max(0.0, noticed - self._clock.monotonic()))
         return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
 
@@ -206,7 +206,7 @@ class NodeUpgrader:
             )
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
-            await notices.withdraw(self._parts, self._job, node=node.row.node)
+            await notices.withdraw(self._context, self._job, node=node.row.node)
             return await self._enter(passage, Stage.HEALING)
         return await self._enter(passage, Stage.DONE)
 
@@ -234,7 +234,7 @@ class NodeUpgrader:
 
     async def _note(self, passage: NodeUpgrade) -> NodeUpgrade:
         passage = replace(passage, job=self._job.id)
-        await self._parts.book.note(self._job, self._upgrade.number, passage)
+        await self._context.store.note(self._job, self._upgrade.number, passage)
         return passage
 
 

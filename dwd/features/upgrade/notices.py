@@ -24,9 +24,9 @@ BY = "the upgrade"
 _KINDS = (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER)
 
 
-async def announce(parts: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
+async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
     """The only node of a cluster has nobody to fail over to."""
-    topology, now_ms = await parts.meta.read(GetTopology(), deadline=parts.deadline()), parts.clock.unix_ms()
+    topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
     notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"it changes to {release}", asked_ms=now_ms)
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
         others = {node for node, one in absences(topology, kind).items() if one.notice.by != BY and one.holds(now_ms)}
@@ -35,9 +35,9 @@ async def announce(parts: UpgradeContext, job: RunningJob, nodes: Collection[Nod
                 await job.control(announcement(kind, node, notice))
 
 
-async def withdraw(parts: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
+async def withdraw(context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
     """Withdraws the notices about one node, or about all. With `own`, those of other jobs stay."""
-    topology = await parts.meta.read(GetTopology(), deadline=parts.deadline())
+    topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
         for one in absences(topology, kind).values():
             if one.notice.by == BY and node in {None, one.node} and (one.notice.job == job.id or not own):

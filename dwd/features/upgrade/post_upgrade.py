@@ -36,16 +36,16 @@ class PostUpgradeWorker:
     name = "upgrade.tend"
     idle_seconds = 5.0
 
-    def __init__(self, parts: UpgradeContext, *, copy: Copy, jobs: JobStore) -> None:
-        self._parts, self._book, self._copy, self._jobs = parts, parts.book, copy, jobs
+    def __init__(self, context: UpgradeContext, *, copy: Copy, jobs: JobStore) -> None:
+        self._context, self._store, self._copy, self._jobs = context, context.store, copy, jobs
 
     async def work(self) -> Progress:
         if not self._copy.has_records(UPGRADES):
             return Progress.IDLE
-        known = self._book.known(self._copy)[-1]
+        known = self._store.known(self._copy)[-1]
         if self._is_due(known) or self._own(known):
-            upgrade = await self._book.require_newest()
-            if await self._parts.live_job(upgrade.job):
+            upgrade = await self._store.require_newest()
+            if await self._context.live_job(upgrade.job):
                 return Progress.IDLE
             if self._is_due(upgrade):
                 await self._finalize(upgrade)
@@ -55,22 +55,24 @@ class PostUpgradeWorker:
 
     def _is_due(self, upgrade: Upgrade) -> bool:
         due_ms = upgrade.finalize_unix_ms
-        return due_ms is not None and due_ms <= self._parts.clock.unix_ms() and self._parts.meta.leads(CONTROL_GROUP)
+        return (
+            due_ms is not None and due_ms <= self._context.clock.unix_ms() and self._context.meta.leads(CONTROL_GROUP)
+        )
 
     def _own(self, upgrade: Upgrade) -> Straggler | None:
-        straggler, row = upgrade.straggler, self._parts.meta.view.topology().node(self._parts.node)
+        straggler, row = upgrade.straggler, self._context.meta.view.topology().node(self._context.node)
         return straggler if straggler and row and straggler.node == row.name and not straggler.ordered else None
 
     async def _finalize(self, upgrade: Upgrade) -> None:
         """Tries to start the finalize job until its plan is accepted. If it fails or is cancelled, operators decide."""
-        by, deadline = f"{upgrade.by} (auto-finalize)", self._parts.clock.monotonic() + START_SECONDS
+        by, deadline = f"{upgrade.by} (auto-finalize)", self._context.clock.monotonic() + START_SECONDS
         try:
-            job, _ = await self._jobs.start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
+            job, _ = await self._jobs.start(FINALIZE, {}, asked_by=by, deadline=deadline)
         except DwError as error:
             why = error.message[:REASON_CHARACTERS_MAX]
-            await self._book.change(upgrade.number, lambda old: replace(old, auto_finalize_refusal=why), fence=None)
+            await self._store.change(upgrade.number, lambda old: replace(old, auto_finalize_refusal=why), fence=None)
             raise
-        await self._book.change(
+        await self._store.change(
             upgrade.number, lambda old: replace(old, auto_finalize_job=job, auto_finalize_refusal=""), fence=None
         )
 
@@ -82,8 +84,8 @@ class PostUpgradeWorker:
         called at most TRIES_MAX times.
         """
         switcher, row = (
-            self._parts.switcher(upgrade.order.method),
-            self._parts.meta.view.topology().node(self._parts.node),
+            self._context.switcher(upgrade.order.method),
+            self._context.meta.view.topology().node(self._context.node),
         )
         if row is None:
             return
@@ -102,10 +104,10 @@ class PostUpgradeWorker:
         """A hook that asks to be called again has not used up a try."""
         await self._keep(upgrade, replace(straggler, tries=straggler.tries + 1))
         try:
-            await self._parts.switcher(upgrade.order.method).switch(row, Release.parse(upgrade.source))
+            await self._context.switcher(upgrade.order.method).switch(row, Release.parse(upgrade.source))
         except Unavailable:
             await self._keep(upgrade, straggler)
             raise
 
     async def _keep(self, upgrade: Upgrade, straggler: Straggler) -> None:
-        await self._book.change(upgrade.number, lambda old: replace(old, straggler=straggler), fence=None)
+        await self._store.change(upgrade.number, lambda old: replace(old, straggler=straggler), fence=None)

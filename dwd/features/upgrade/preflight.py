@@ -60,10 +60,10 @@ class Preflight:
     def __init__(self, *, survey: Survey, dr: DrContext, vitals: Vitals) -> None:
         self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
 
-    async def findings(self, order: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
+    async def findings(self, spec: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
         """Returns one finding for each check. Raises InvalidArgument, and Unavailable without a copy of control."""
-        target = Release.parse(order.target)
-        checks.check_waivers(order.waived)
+        target = Release.parse(spec.target)
+        checks.check_waivers(spec.waived)
         rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
         parts = await asyncio.gather(
             _within(SOURCE_SECONDS, self._daemons(), Check.NODES, Check.CERTIFICATES),
@@ -73,7 +73,7 @@ class Preflight:
             _within(SOURCE_SECONDS, self._budgets(), Check.ERROR_BUDGET),
         )
         # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
-        release = self._release(target, rows, switcher, fetches=order.method is Method.KUBERNETES)
+        release = self._release(target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
         tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
         found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
         return tuple(found[check] for check in Check)

@@ -55,31 +55,31 @@ class RollKind:
 
     def __init__(
         self,
-        parts: UpgradeContext,
+        context: UpgradeContext,
         *,
         findings: Callable[[UpgradeSpec], Awaitable[tuple[PreflightResult, ...]]],
         series: Callable[[], Series],
     ) -> None:
-        self._parts, self._book, self._findings, self._series = parts, parts.book, findings, series
+        self._context, self._store, self._findings, self._series = context, context.store, findings, series
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if force:
             raise bad_arguments("an upgrade cannot be forced", "each check that may fail has its own waiver: `--waive`")
         if RESUME in arguments:
             return await self._plan_resume(arguments)
-        order = parse_spec(arguments, method=self._parts.method)
-        sequence = self._parts.sequence(order.method, back=False)
-        wanted = order.canary and node_named(self._parts.meta.view.topology(), order.canary).name
-        require_closed(await self._book.newest())
-        findings, snapshot = await self._findings(order), await self._parts.cluster.snapshot()
-        self._require_change(order, snapshot)
-        warnings = require_clear(findings, order.waived)
+        spec = parse_spec(arguments, method=self._context.method)
+        sequence = self._context.sequence(spec.method, back=False)
+        wanted = spec.canary and node_named(self._context.meta.view.topology(), spec.canary).name
+        require_closed(await self._store.newest())
+        findings, snapshot = await self._findings(spec), await self._context.cluster.snapshot()
+        self._require_change(spec, snapshot)
+        warnings = require_clear(findings, spec.waived)
         upgrade = Upgrade(
             number=0,
-            order=order,
-            source=await self._source(order, snapshot),
+            order=spec,
+            source=await self._source(spec, snapshot),
             phase=Phase.CANARY,
-            canary=choose_canary(snapshot, order.target, wanted=wanted, sequence=sequence),
+            canary=choose_canary(snapshot, spec.target, wanted=wanted, sequence=sequence),
         )
         return self._plan(upgrade, snapshot, warnings)
 
@@ -87,34 +87,34 @@ class RollKind:
         if job.step_name == OPEN:
             await self._open(job)
             return
-        async with abort.stopping_on_error(self._parts, job):
-            upgrade = await abort.held(self._parts, job)
+        async with abort.stopping_on_error(self._context, job):
+            upgrade = await abort.held(self._context, job)
             if not upgrade.going_back:
                 if (trouble := await self._step(job, upgrade)) is None:
                     return
                 if not trouble.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
-                    raise await abort.stop(self._parts, job, upgrade, trouble.reason)
+                    raise await abort.stop(self._context, job, upgrade, trouble.reason)
                 turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
-                upgrade = await abort.keep(self._parts, job, turned)
-            raise _went_back(await abort.roll_back(self._parts, job, upgrade))
+                upgrade = await abort.keep(self._context, job, turned)
+            raise _went_back(await abort.roll_back(self._context, job, upgrade))
 
     async def verify(self, job: RunningJob) -> None:
         """The last step has seen every node arrive. It is not done again, for a finalisation may have begun."""
-        upgrade = await self._book.require_newest()
+        upgrade = await self._store.require_newest()
         then = "" if upgrade.is_patch else "; the way back is open until `dwctl upgrade finalize`"
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await abort.cancelled(self._parts, job)
+        await abort.cancelled(self._context, job)
 
     async def _step(self, job: RunningJob, upgrade: Upgrade) -> RolloutFailure | None:
-        rollout = Rollout(self._parts, job, upgrade)
+        rollout = Rollout(self._context, job, upgrade)
         if job.step_name == WAVES:
             if upgrade.phase is Phase.ROLLING:
                 if trouble := await rollout.run():
                     return trouble
-                await notices.withdraw(self._parts, job)
-                await abort.keep(self._parts, job, replace(upgrade, phase=Phase.UPGRADED))
+                await notices.withdraw(self._context, job)
+                await abort.keep(self._context, job, replace(upgrade, phase=Phase.UPGRADED))
             return None
         if upgrade.soaked:
             return None
@@ -126,21 +126,21 @@ class RollKind:
         # An earlier runner may have found the canary at fault, and died before it turned back.
         if trouble := await rollout.failure():
             return trouble
-        verdict = await Soak(self._parts, job, upgrade).verdict()
+        verdict = await Soak(self._context, job, upgrade).verdict()
         if not verdict.passed:
             return await rollout.fail(upgrade.canary, verdict.text)
-        await abort.keep(self._parts, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
+        await abort.keep(self._context, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
         return None
 
     async def _open(self, job: RunningJob) -> None:
-        planned, now = from_json(Upgrade, job.plan.details), self._parts.clock.unix_ms() // 1000
+        planned, now = from_json(Upgrade, job.plan.details), self._context.clock.unix_ms() // 1000
         minute = now // MINUTE * MINUTE
         if not planned.number:
             self._require_not_finalized(planned)
-            row = await self._parts.live_job(job.id)
+            row = await self._context.live_job(job.id)
             # Whoever waives the budget knows of trouble, some of which may lie in this very minute.
             since = minute + MINUTE if Check.ERROR_BUDGET in planned.order.waived else minute
-            await self._book.open(job, replace(planned, by=row.asked_by if row else "", judged_since=since))
+            await self._store.open(job, replace(planned, by=row.asked_by if row else "", judged_since=since))
             return
 
         def take_over(old: Upgrade) -> Upgrade:
@@ -151,41 +151,41 @@ class RollKind:
             phase = Phase.ROLLING if old.soaked else Phase.CANARY
             return replace(old, phase=phase, job=job.id, reason="", judged_since=minute + MINUTE)
 
-        await self._book.change(planned.number, take_over, fence=job.fence)
+        await self._store.change(planned.number, take_over, fence=job.fence)
 
     def _require_not_finalized(self, planned: Upgrade) -> None:
         """Finalising needs no upgrade on record, so it may have begun since the plan. No node could go back then.
 
         Each of the two jobs looks for the other, and the copy of control that shows the later one shows both.
         """
-        finalizing = any(row.kind == FINALIZE for row in self._parts.meta.view.live_jobs())
+        finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
             message = "the cluster is being finalised" if finalizing else "the cluster was finalised since the plan"
             raise Conflict("job.plan_changed", message, hint="see `dwctl upgrade status`")
 
     async def _plan_resume(self, arguments: Mapping[str, str]) -> JobPlan:
-        upgrade = await self._book.require_newest()
+        upgrade = await self._store.require_newest()
         if dict(arguments) != {RESUME: str(upgrade.number)}:
             raise bad_arguments("only the newest upgrade is resumed, as it was ordered", "use `dwctl upgrade resume`")
-        snapshot = await self._parts.cluster.snapshot()
+        snapshot = await self._context.cluster.snapshot()
         # A node may have joined with the old release, or have been taken back by its supervisor, since the last wave.
         left_behind = upgrade.phase is Phase.UPGRADED and any(
             n.release == upgrade.source for n in snapshot.nodes.values()
         )
         halted = left_behind or upgrade.phase in {Phase.STOPPED, *abort.WORKING}
-        if not halted or upgrade.going_back or await self._parts.live_job(upgrade.job):
+        if not halted or upgrade.going_back or await self._context.live_job(upgrade.job):
             message = f"the upgrade to {upgrade.order.target} has not stopped on its way there"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
         return self._plan(upgrade, snapshot, ())
 
     def _plan(self, upgrade: Upgrade, snapshot: ClusterSnapshot, warnings: tuple[str, ...]) -> JobPlan:
-        order = upgrade.order
+        spec = upgrade.order
         waves = forecast(
             snapshot,
-            [name for name, one in snapshot.nodes.items() if one.release != order.target and name != upgrade.canary],
-            goal=self._parts.cluster.weakest_goal(),
-            at_once=order.at_once,
-            sequence=self._parts.sequence(order.method, back=False),
+            [name for name, one in snapshot.nodes.items() if one.release != spec.target and name != upgrade.canary],
+            goal=self._context.cluster.weakest_goal(),
+            at_once=spec.at_once,
+            sequence=self._context.sequence(spec.method, back=False),
         )
         shown = [" + ".join(one.name for one in wave) for wave in islice(waves, WAVES_SHOWN + 1)]
         listed = ", ".join(shown[:WAVES_SHOWN]) + (", and so on" if len(shown) > WAVES_SHOWN else "")
@@ -199,41 +199,39 @@ class RollKind:
             details=to_json(upgrade),
         )
 
-    def _require_change(self, order: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
+    def _require_change(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
         """The pre-flight would block this too. But an upgrade of regions has to tell it from a blocker."""
-        finalized = Release.parse(order.target).series == self._series().name
-        if finalized and all(one.release == order.target for one in snapshot.nodes.values()):
-            raise Conflict(NOTHING_TO_DO, f"every node runs {order.target} already", hint="see `dwctl node list`")
+        finalized = Release.parse(spec.target).series == self._series().name
+        if finalized and all(one.release == spec.target for one in snapshot.nodes.values()):
+            raise Conflict(NOTHING_TO_DO, f"every node runs {spec.target} already", hint="see `dwctl node list`")
 
-    async def _source(self, order: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
-        running = Counter(one.release for one in snapshot.nodes.values() if one.release not in {"", order.target})
+    async def _source(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
+        running = Counter(one.release for one in snapshot.nodes.values() if one.release not in {"", spec.target})
         if len(running) > 1:
             message = f"the nodes run {first_few(sorted(running))}, so there is no one release to go back to"
             raise Conflict("upgrade.mixed", message, hint="bring them to one release first: `dwd slot activate`")
         if running:
             return next(iter(running))
         series = self._series().name
-        if Release.parse(order.target).series == series:
-            message = f"no node that answers runs another release than {order.target}"
+        if Release.parse(spec.target).series == series:
+            message = f"no node that answers runs another release than {spec.target}"
             raise Conflict("job.plan_changed", message, hint="see `dwctl node list`, then try again")
-        return await self._parts.last_release(series, order.method)
+        return await self._context.last_release(series, spec.method)
 
 
 def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
-    order = upgrade.order
-    failing = "stops the upgrade" if order.on_failure is OnFailure.STOP else "takes every node back"
+    spec = upgrade.order
+    failing = "stops the upgrade" if spec.on_failure is OnFailure.STOP else "takes every node back"
     if upgrade.is_patch:
         ending = "a patch needs no finalising"
-    elif order.auto_finalize_seconds is None:
+    elif spec.auto_finalize_seconds is None:
         ending = "the way back stays open until `dwctl upgrade finalize`"
     else:
-        ending = (
-            f"the upgrade is finalised by itself {format_duration(order.auto_finalize_seconds)} after the last node"
-        )
-    following = "one by one" if order.method is Method.KUBERNETES else "zone by zone"
-    soak = f"is watched for {format_duration(order.soak_seconds)}, and goes back if it fails"
+        ending = f"the upgrade is finalised by itself {format_duration(spec.auto_finalize_seconds)} after the last node"
+    following = "one by one" if spec.method is Method.KUBERNETES else "zone by zone"
+    soak = f"is watched for {format_duration(spec.soak_seconds)}, and goes back if it fails"
     return (
-        f"{counted(nodes, 'node')} from {upgrade.source} to {order.target}, by {order.method}",
+        f"{counted(nodes, 'node')} from {upgrade.source} to {spec.target}, by {spec.method}",
         upgrade.soaked or f"the canary {upgrade.canary} {soak}",
         f"the others follow {following}; a node that fails, or an SLO that burns, {failing}",
         ending,

@@ -47,13 +47,13 @@ class Details:
 class RollbackKind:
     name = ROLLBACK
 
-    def __init__(self, parts: UpgradeContext, way_back: Downgrader) -> None:
-        self._parts, self._book, self._way_back = parts, parts.book, way_back
+    def __init__(self, context: UpgradeContext, way_back: Downgrader) -> None:
+        self._context, self._store, self._way_back = context, context.store, way_back
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments:
             raise bad_arguments("a rollback takes no arguments", "it goes back on the newest upgrade")
-        upgrade = await self._book.require_newest()
+        upgrade = await self._store.require_newest()
         _require_not_back(upgrade)
         _require_neighbours(upgrade)
         await self._require_no_finalizing(upgrade)
@@ -71,7 +71,7 @@ class RollbackKind:
                 *((last,) if Release.parse(upgrade.source) < FIRST_RUNNER else ()),
             ),
             warnings=("forced: nodes leave although writes may fail, and nobody waits for repair",) if force else (),
-            total=len(self._parts.meta.view.topology().nodes),
+            total=len(self._context.meta.view.topology().nodes),
             unit="nodes",
             details=to_json(Details(number=upgrade.number, lowers=lowers, forced=force)),
         )
@@ -81,33 +81,33 @@ class RollbackKind:
         if job.step_name == TAKE_OVER:
             await self._take_over(job, details)
             return
-        async with abort.stopping_on_error(self._parts, job):
-            upgrade = await abort.held(self._parts, job)
+        async with abort.stopping_on_error(self._context, job):
+            upgrade = await abort.held(self._context, job)
             if job.step_name == WAVES:
-                await abort.roll_back(self._parts, job, upgrade, forced=details.forced)
+                await abort.roll_back(self._context, job, upgrade, forced=details.forced)
             elif upgrade.lowering:
                 await self._way_back.go_back(job, _version(upgrade.source))
-                await abort.keep(self._parts, job, replace(upgrade, lowering=False))
+                await abort.keep(self._context, job, replace(upgrade, lowering=False))
 
     async def verify(self, job: RunningJob) -> None:
-        upgrade = await abort.held(self._parts, job)
+        upgrade = await abort.held(self._context, job)
         if upgrade.straggler is None:
             job.conclude(f"every node runs {upgrade.source} again")
         else:
             job.conclude(f"{upgrade.straggler.node} now changes to {upgrade.source}, as all other nodes have")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await abort.cancelled(self._parts, job)
+        await abort.cancelled(self._context, job)
 
     async def _take_over(self, job: RunningJob, details: Details) -> None:
         """The other job is cancelled first, so that its runner is fenced before any node moves."""
-        seen, own = await self._book.require_newest(), await self._parts.live_job(job.id)
+        seen, own = await self._store.require_newest(), await self._context.live_job(job.id)
         if seen.job == job.id:
             return
         await self._require_no_finalizing(seen)
         if details.lowers:  # finalising may have gone on since the plan, and no verb leads forward from a rollback
             await self._lowering(seen)
-        if seen.number == details.number and await self._parts.live_job(seen.job):
+        if seen.number == details.number and await self._context.live_job(seen.job):
             await _cancel(job, JobId(seen.job))
 
         def change(old: Upgrade) -> Upgrade:
@@ -119,14 +119,14 @@ class RollbackKind:
                 old, phase=Phase.ROLLING_BACK, job=job.id, going_back=True, lowering=details.lowers, reason=reason
             )
 
-        await self._book.change(details.number, change, fence=job.fence)
+        await self._store.change(details.number, change, fence=job.fence)
 
     async def _lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
         """Returns what lowering the version does. Raises SafetyRefused where it cannot be done.
 
         A node on a third release is not taken back, and one of a later series could not even start afterwards.
         """
-        nodes, known = (await self._parts.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
+        nodes, known = (await self._context.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
         if others := sorted(name for name, one in nodes.items() if one.release not in known):
             message = f"the upgrade was to {upgrade.order.target}, and {first_few(others)} changed its release since"
             hint = f"bring every node to {upgrade.order.target} first: `dwd slot activate`"
@@ -134,7 +134,7 @@ class RollbackKind:
         return await self._way_back.way_back(_version(upgrade.source))
 
     async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
-        row = await self._parts.live_job(upgrade.job)
+        row = await self._context.live_job(upgrade.job)
         if row is not None and row.kind == FINALIZE:
             hint = f"wait for it, or cancel it: `dwctl job watch {job_name(row.job)}`"
             raise Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=hint)
@@ -143,7 +143,7 @@ class RollbackKind:
         """Nobody should learn after half the nodes that a slot was pruned, or after lowering that there are none."""
         if upgrade.order.method is not Method.SLOTS:
             return
-        switcher, source = self._parts.switcher(Method.SLOTS), Release.parse(upgrade.source)
+        switcher, source = self._context.switcher(Method.SLOTS), Release.parse(upgrade.source)
         has_it: dict[str, bool] = {}
 
         async def ask(row: NodeRow) -> None:
@@ -151,7 +151,7 @@ class RollbackKind:
                 if (found := await switcher.look(row)) is not None:
                     has_it[row.name] = source in found.installed
 
-        await for_each_concurrent(self._parts.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
+        await for_each_concurrent(self._context.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
         if not has_it:
             hint = "run the nodes by `dwd slot run` (docs/how-to/install-a-release-in-a-slot.md)"
             raise SafetyRefused("upgrade.no_supervisor", "no supervisor answers, so no node can go back", hint=hint)
@@ -165,8 +165,8 @@ class RollbackKind:
         """`dwd migrate` may have renamed some. The last node would find that out when no job is left to resume."""
         if upgrade.order.method is not Method.SLOTS:
             return
-        rows, source = self._parts.meta.view.topology().nodes, Release.parse(upgrade.source)
-        for site in await inspect_nodes(rows, source, self._parts.switcher(Method.SLOTS), fetches=False):
+        rows, source = self._context.meta.view.topology().nodes, Release.parse(upgrade.source)
+        for site in await inspect_nodes(rows, source, self._context.switcher(Method.SLOTS), fetches=False):
             found = site.fitness.faults if site.fitness else ()
             if faults := [one for one in found if FINALIZED not in one]:
                 hint = (

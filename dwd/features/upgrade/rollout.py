@@ -44,24 +44,24 @@ class Rollout:
     """One runner's rollout in one direction. A forced rollback continues even if writes or redundancy suffer."""
 
     def __init__(
-        self, parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
+        self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
     ) -> None:
-        self._parts, self._cluster, self._job, self._upgrade = parts, parts.cluster, job, upgrade
+        self._context, self._cluster, self._job, self._upgrade = context, context.cluster, job, upgrade
         self._back, self._forced = back, forced
         self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
-        self._upgrader = NodeUpgrader(parts, job, upgrade, back=back, heals=not forced, holdup=self._holdup)
+        self._upgrader = NodeUpgrader(context, job, upgrade, back=back, heals=not forced, holdup=self._holdup)
         self.straggler: Straggler | None = None
         """This node, where the way back has ended with it still on the target."""
 
     async def run(self, only: str = "") -> RolloutFailure | None:
         """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
-        free_at = self._parts.clock.monotonic()
+        free_at = self._context.clock.monotonic()
         while True:
             passages, snapshot = await self._upgrader.passages(), await self._cluster.snapshot()
             passages = {name: one for name, one in passages.items() if name in snapshot.nodes}
             if under_way := [one for one in passages.values() if one.under_way]:
                 await self._upgrader.finish(under_way)
-                free_at = self._parts.clock.monotonic()
+                free_at = self._context.clock.monotonic()
                 continue
             lost = self._lost(passages, snapshot)
             if trouble := await self._trouble({n: one for n, one in passages.items() if n not in lost}, snapshot):
@@ -79,7 +79,7 @@ class Rollout:
                 return None
             if not blocker:
                 await self._upgrader.begin(wave, short=0 if self._redundant else snapshot.short or 0)
-            elif (waited := self._parts.clock.monotonic() - free_at) > PATIENCE_SECONDS:
+            elif (waited := self._context.clock.monotonic() - free_at) > PATIENCE_SECONDS:
                 return RolloutFailure(reason=f"after {format_duration(PATIENCE_SECONDS)}, {blocker}", ours=False)
             else:
                 await self._job.report(blocker=blocker)
@@ -138,7 +138,7 @@ class Rollout:
             return free, ""
         others = [one.name for one in nodes if not self._stays(one)] or list(pending)
         failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
-        sequence, goal = self._parts.sequence(order.method, back=self._back), self._cluster.weakest_goal()
+        sequence, goal = self._context.sequence(order.method, back=self._back), self._cluster.weakest_goal()
         if self._back and not failed and sequence is None:  # beside a broken node, no other may be spared
             failed = [one.name for one in nodes if one.name in others and _is_broken(snapshot, one)]
         wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
@@ -170,16 +170,16 @@ class Rollout:
 
     def _stays(self, node: NodeSnapshot) -> bool:
         """Returns whether the node must keep its release for now, so that one node can still finish the job."""
-        return self._back and node.row.node == self._parts.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
+        return self._back and node.row.node == self._context.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
 
     async def _as_straggler(self, node: NodeSnapshot) -> Straggler:
         installation = None
         with suppress(DwError):
-            installation = await self._parts.switcher(self._upgrade.order.method).look(node.row)
+            installation = await self._context.switcher(self._upgrade.order.method).look(node.row)
         return Straggler(node=node.name, switched_unix_ms=installation.switched_unix_ms if installation else None)
 
     async def _forth(self) -> dict[str, NodeUpgrade]:
-        return {one.node: one for one in await self._parts.book.passages(self._upgrade.number) if not one.back}
+        return {one.node: one for one in await self._context.store.passages(self._upgrade.number) if not one.back}
 
 
 def _is_broken(snapshot: ClusterSnapshot, node: NodeSnapshot) -> bool:

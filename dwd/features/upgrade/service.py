@@ -21,41 +21,41 @@ class UpgradeService:
 
     def __init__(
         self,
-        parts: UpgradeContext,
+        context: UpgradeContext,
         *,
         jobs: JobStore,
         findings: Callable[[UpgradeSpec], Awaitable[tuple[PreflightResult, ...]]],
         migrations: MigrationEngine,
     ) -> None:
-        self._parts, self._jobs, self.migrations = parts, jobs, migrations
-        self.book, self.method, self.findings = parts.book, parts.method, findings
+        self._context, self._jobs, self.migrations = context, jobs, migrations
+        self.store, self.method, self.findings = context.store, context.method, findings
 
     async def job(self) -> JobRow | None:
         """Returns the live job that holds the upgrade, or else one that has yet to take it or needs none."""
-        upgrade, other = await self.book.newest(), job_of(self._parts.meta.view.live_jobs())
-        if upgrade is not None and (row := await self._parts.live_job(upgrade.job)) is not None:
+        upgrade, other = await self.store.newest(), job_of(self._context.meta.view.live_jobs())
+        if upgrade is not None and (row := await self._context.live_job(upgrade.job)) is not None:
             return row
-        return None if other is None else await self._parts.live_job(other.job)
+        return None if other is None else await self._context.live_job(other.job)
 
     async def pause(self) -> JobRow:
         """Pauses the job. A switch that was already requested still completes. Raises Conflict if no job runs."""
         if (row := await self.job()) is None:
-            upgrade = await self.book.require_newest()
+            upgrade = await self.store.require_newest()
             message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
-        return await self._jobs.ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
+        return await self._jobs.ask(row.job, JobWish.PAUSE, deadline=self._context.deadline())
 
     async def resume(self, *, by: str) -> JobRow:
         """Resumes a paused job, or starts a new one if the last one ended early. Raises Conflict otherwise."""
         jobs = self._jobs
         if (row := await self.job()) is not None:
-            return await jobs.ask(row.job, JobWish.RESUME, deadline=self._parts.deadline())
-        upgrade = await self.book.require_newest()
+            return await jobs.ask(row.job, JobWish.RESUME, deadline=self._context.deadline())
+        upgrade = await self.store.require_newest()
         if upgrade.phase in {Phase.FINALIZED, Phase.ROLLED_BACK}:
             message = f"there is nothing to resume: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
         kind = FINALIZE if upgrade.phase is Phase.FINALIZING else ROLLBACK if upgrade.going_back else ROLL
         arguments = {RESUME: str(upgrade.number)} if kind == ROLL else {}
-        deadline = self._parts.clock.monotonic() + START_SECONDS
-        job, _ = await jobs.start(kind, arguments, agreed="", force=False, asked_by=by, deadline=deadline)
-        return await jobs.get(job, deadline=self._parts.deadline())
+        deadline = self._context.clock.monotonic() + START_SECONDS
+        job, _ = await jobs.start(kind, arguments, asked_by=by, deadline=deadline)
+        return await jobs.get(job, deadline=self._context.deadline())

@@ -32,8 +32,8 @@ class SoakResult:
 class Soak:
     """Works for one runner."""
 
-    def __init__(self, parts: UpgradeContext, job: RunningJob, upgrade: Upgrade) -> None:
-        self._cluster, self._clock, self._job, self._upgrade = parts.cluster, parts.clock, job, upgrade
+    def __init__(self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade) -> None:
+        self._cluster, self._clock, self._job, self._upgrade = context.cluster, context.clock, job, upgrade
         self._canary, self._seconds = upgrade.canary, upgrade.order.soak_seconds
         self._watch = from_json(SoakCursor, job.cursor) if job.cursor else SoakCursor()
         self._judged_at = self._watch.seconds

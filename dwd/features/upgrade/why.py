@@ -8,13 +8,13 @@ from dwd.base import subjects
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import Waits, job_of
 from dwd.features.upgrade.progress import upgrade_progress
-from dwd.features.upgrade.wiring import node_upgrades
+from dwd.features.upgrade.store import UpgradeStore
 
 
 async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
     if name != "upgrade":
         return None
-    newest = node_upgrades(context).desk.book.known(context.meta.view)[-1:]
+    newest = UpgradeStore(context.meta, context.clock).known(context.meta.view)[-1:]
     return Explanation(
         id=str(newest[0].number) if newest else "none",
         what="upgrade",

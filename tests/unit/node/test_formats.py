@@ -96,7 +96,7 @@ def unknown_command(_encoded: bytes) -> None:
 def with_ends(monkeypatch: pytest.MonkeyPatch, **changes: Any) -> None:
     """Makes this a binary that brings a new format of the index."""
     monkeypatch.setattr(
-        "dwd.node.offline.OFFLINE", Catalogue((*OFFLINE.migrations, replace(ENDS, version=NOW, **changes)))
+        "dwd.node.upgrade.offline.OFFLINE", Catalogue((*OFFLINE.migrations, replace(ENDS, version=NOW, **changes)))
     )
 
 

@@ -11,13 +11,12 @@ from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
 from dwd.features.backup.capture.status import status_of
 from dwd.features.backup.catalogue.entries import Policy, policies, repos
-from dwd.features.backup.context import DrContext
+from dwd.features.backup.context import DrContext, dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.status import maintenance_status
 from dwd.features.backup.schedules import Schedule, schedules
-from dwd.features.backup.wiring import dr_context
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import backups_pb2 as pb
@@ -27,36 +26,34 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class BackupsServicer(backups_pb2_grpc.BackupsServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._dr = dr_context(context)
 
     async def SetBackupPolicy(self, request: pb.SetBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
-        parts, name = dr_context(self._context), request.name
-        old, schedule = await policies(parts).find(name), await schedules(parts).find(schedule_name(name))
+        dr, name = self._dr, request.name
+        old, schedule = await policies(dr).find(name), await schedules(dr).find(schedule_name(name))
         wanted = _settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
             raise InvalidArgument("backup.no_repo", "a policy needs a repository", hint="name one with --repo")
         timetable = Timetable(cron=wanted.schedule, zone=wanted.zone, window_seconds=wanted.window_seconds)
         policy = _policy(wanted)
-        await set_policy(parts, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))
-        return await _info(parts, name, policy)
+        await set_policy(dr, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))
+        return await _info(dr, name, policy)
 
     async def ListBackupPolicies(
         self, request: pb.ListBackupPoliciesRequest, context: Context
     ) -> pb.ListBackupPoliciesReply:
-        parts = dr_context(self._context)
+        dr = self._dr
         if not request.name:
-            return pb.ListBackupPoliciesReply(policies=await policy_infos(parts))
-        policy = await require_policy(parts, request.name)
-        return pb.ListBackupPoliciesReply(policies=[await _info(parts, request.name, policy)])
+            return pb.ListBackupPoliciesReply(policies=await policy_infos(dr))
+        policy = await require_policy(dr, request.name)
+        return pb.ListBackupPoliciesReply(policies=[await _info(dr, request.name, policy)])
 
     async def RemoveBackupPolicy(
         self, request: pb.RemoveBackupPolicyRequest, context: Context
     ) -> pb.RemoveBackupPolicyReply:
-        await remove_policy(dr_context(self._context), request.name)
+        await remove_policy(self._dr, request.name)
         return pb.RemoveBackupPolicyReply()
 
 
@@ -104,14 +101,14 @@ def _settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
     )
 
 
-async def policy_infos(parts: DrContext) -> list[pb.BackupPolicyInfo]:
+async def policy_infos(dr: DrContext) -> list[pb.BackupPolicyInfo]:
     """Tells how every policy stands. Raises what asking control raises."""
-    return [await _info(parts, kept.name, kept.value) async for kept in policies(parts).each()]
+    return [await _info(dr, kept.name, kept.value) async for kept in policies(dr).each()]
 
 
-async def _info(parts: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
-    status, repo = await status_of(parts, name, policy), await repos(parts).find(policy.repo)
-    verifications = await maintenance_status(parts, repo) if repo else []
+async def _info(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
+    status, repo = await status_of(dr, name, policy), await repos(dr).find(policy.repo)
+    verifications = await maintenance_status(dr, repo) if repo else []
     last, job = status.track.last, status.job
     return pb.BackupPolicyInfo(
         name=status.name,

@@ -13,6 +13,7 @@ from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.maintenance.legal_holds import legal_hold, set_legal_hold
 from dwd.features.backup.maintenance.status import MaintenanceStatus, maintenance_status, schedule_maintenance
@@ -21,7 +22,6 @@ from dwd.features.backup.repository.core.values import Manifest, Window
 from dwd.features.backup.repository.identities import parse_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.wiring import dr_context
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -40,10 +40,10 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
     """Answers for one node."""
 
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, self._dr = context, dr_context(context)
 
     async def AddRepository(self, request: pb.AddRepositoryRequest, context: Context) -> pb.RepositoryInfo:
-        wish = registry.RepoSpec(
+        spec = registry.RepoSpec(
             name=request.name,
             location=request.location,
             by=str(peer_of(context)),
@@ -53,17 +53,17 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             identity=parse_identity(request.identity) if request.identity else None,
             take_over=request.take_over,
         )
-        repository = await registry.add_repo(dr_context(self._context), wish, self._probe)
-        _log.info("repository added", repo=wish.name, location=wish.location, taken_over=wish.take_over, by=wish.by)
-        return await self._info(wish.name, repository)
+        repository = await registry.add_repo(self._dr, spec, self._probe)
+        _log.info("repository added", repo=spec.name, location=spec.location, taken_over=spec.take_over, by=spec.by)
+        return await self._info(spec.name, repository)
 
     async def ListRepositories(self, request: pb.ListRepositoriesRequest, context: Context) -> pb.ListRepositoriesReply:
-        found = [await self._info(kept.name) async for kept in repos(dr_context(self._context)).each()]
+        found = [await self._info(kept.name) async for kept in repos(self._dr).each()]
         return pb.ListRepositoriesReply(repositories=found)
 
     async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         try:
-            repository = await open_named(dr_context(self._context), request.name)
+            repository = await open_named(self._dr, request.name)
         except DwError as error:
             info = await self._info(request.name)
             info.alarms.append(f"{request.name} cannot be opened: {error.message}")
@@ -71,12 +71,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return await self._info(request.name, repository)
 
     async def RemoveRepository(self, request: pb.RemoveRepositoryRequest, context: Context) -> pb.RemoveRepositoryReply:
-        await registry.remove_repo(dr_context(self._context), request.name)
+        await registry.remove_repo(self._dr, request.name)
         _log.info("repository removed", repo=request.name, by=str(peer_of(context)))
         return pb.RemoveRepositoryReply()
 
     async def ChangeRecipients(self, request: pb.ChangeRecipientsRequest, context: Context) -> pb.RepositoryInfo:
-        repository = await open_named(dr_context(self._context), request.name, writable=True)
+        repository = await open_named(self._dr, request.name, writable=True)
         for recipient in (*request.add, *request.add_escrows):
             await repository.add_recipient(recipient, escrow=recipient in request.add_escrows)
             _log.info("recipient added", repo=request.name, recipient=recipient, by=str(peer_of(context)))
@@ -87,14 +87,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:
         zone, by = request.zone or "UTC", str(peer_of(context))
-        await schedule_maintenance(
-            dr_context(self._context), request.name, request.work, request.cron, zone=zone, by=by
-        )
+        await schedule_maintenance(self._dr, request.name, request.work, request.cron, zone=zone, by=by)
         return await self._info(request.name)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
-        repository = await open_named(dr_context(self._context), request.name)
-        made = {kept.value.backup: kept.value async for kept in runs(dr_context(self._context), request.name).each()}
+        repository = await open_named(self._dr, request.name)
+        made = {kept.value.backup: kept.value async for kept in runs(self._dr, request.name).each()}
         reader, reply = Reader(repository), pb.ListBackupsReply()
         if request.backup:
             manifests = [await reader.manifest(request.backup)]
@@ -102,7 +100,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             chain = await read_chain(repository, stubs=False, newest=max(made, default=0))
             manifests = [one for one in chain.manifests if request.policy in {"", one.policy}][-LISTED_MAX:]
             if request.policy and not (manifests or chain.damage):
-                await require_policy(dr_context(self._context), request.policy)
+                await require_policy(self._dr, request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
             await self._add_spans(reply, request, await reader.windows(request.policy))
         for manifest in manifests:
@@ -111,12 +109,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def HoldBackup(self, request: pb.HoldBackupRequest, context: Context) -> pb.HoldBackupReply:
         reason, by = None if request.release else request.reason, str(peer_of(context))
-        job = await set_legal_hold(dr_context(self._context), request.name, request.backup, reason)
+        job = await set_legal_hold(self._dr, request.name, request.backup, reason)
         _log.info("legal hold changed", repo=request.name, backup=request.backup, held=not request.release, by=by)
         return pb.HoldBackupReply(job=job_name(job) if job else "")
 
     async def ProbeDirectory(self, request: pb.ProbeDirectoryRequest, context: Context) -> pb.ProbeDirectoryReply:
-        await registry.check_directory(dr_context(self._context), request.location, request.file)
+        await registry.check_directory(self._dr, request.location, request.file)
         return pb.ProbeDirectoryReply()
 
     async def _probe(self, location: str, file: str) -> None:
@@ -143,7 +141,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             reply.windows.add(
                 policy=window.policy, from_unix_ms=stamp_ms(window.first), to_unix_ms=stamp_ms(window.last)
             )
-        async for kept in gaps(dr_context(self._context), request.name).each(request.policy and f"{request.policy}/"):
+        async for kept in gaps(self._dr, request.name).each(request.policy and f"{request.policy}/"):
             gap = kept.value
             end = min(
                 (stamp_ms(one.first) for one in windows if one.policy == gap.policy and one.first > gap.since),
@@ -153,8 +151,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         del reply.gaps[:-LISTED_MAX]
 
     async def _info(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
-        kept = await require_repo(dr_context(self._context), name)
-        repo, works = kept.value, await maintenance_status(dr_context(self._context), kept)
+        kept = await require_repo(self._dr, name)
+        repo, works = kept.value, await maintenance_status(self._dr, kept)
         info = pb.RepositoryInfo(
             name=name,
             location=repo.location,
@@ -174,11 +172,11 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return info
 
 
-def _upkeep(standing: MaintenanceStatus) -> pb.UpkeepInfo:
-    info = pb.UpkeepInfo(work=standing.work, overdue=standing.overdue)
-    if schedule := standing.schedule:
+def _upkeep(status: MaintenanceStatus) -> pb.UpkeepInfo:
+    info = pb.UpkeepInfo(work=status.work, overdue=status.overdue)
+    if schedule := status.schedule:
         info.schedule, info.next_unix_ms = f"{schedule.timetable.cron} {schedule.timetable.zone}", schedule.due_unix_ms
-    if verdict := standing.verdict:
+    if verdict := status.verdict:
         info.verdict, info.ended_unix_ms, info.summary = verdict.outcome, verdict.ended_unix_ms, verdict.summary
         info.findings.extend(verdict.findings)
     return info

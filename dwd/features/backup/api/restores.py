@@ -8,9 +8,9 @@ from typing import Any
 import grpc
 
 from dwd.base.ids import job_name, parse_job_name, stamp_ms
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.restore.core.spec import time_of
 from dwd.features.backup.restore.history import record_of
-from dwd.features.backup.wiring import dr_context
 from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
 from dwd.pb.admin.v1 import restores_pb2_grpc
@@ -19,13 +19,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class RestoresServicer(restores_pb2_grpc.RestoresServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._dr = dr_context(context)
 
     async def GetRestore(self, request: pb.GetRestoreRequest, context: Context) -> pb.RestoreInfo:
-        record = await record_of(dr_context(self._context), parse_job_name(request.job))
+        record = await record_of(self._dr, parse_job_name(request.job))
         proof = record.proof if record.ended_unix_ms else None
         return pb.RestoreInfo(
             job=job_name(record.job),

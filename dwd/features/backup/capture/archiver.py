@@ -58,44 +58,44 @@ class Archiver:
     name = "backup.archive"
     idle_seconds = 1.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts, self._tracks = parts, policy_cursors(parts)
-        self._lanes: dict[str, _PolicyTask] = {}
+    def __init__(self, dr: DrContext) -> None:
+        self._dr, self._cursors = dr, policy_cursors(dr)
+        self._tasks: dict[str, _PolicyTask] = {}
         self._known: tuple[int, dict[str, tuple[Policy, PolicyCursor]]] = (-1, {})
 
     async def work(self) -> Progress:
-        meta = self._parts.meta
+        meta = self._dr.meta
         wanted = await self._wanted() if meta.leads(CONTROL_GROUP) and meta.view.has_records(TRACK_KIND) else {}
-        for name in self._lanes.keys() - wanted:
-            if task := self._lanes.pop(name).task:
+        for name in self._tasks.keys() - wanted:
+            if task := self._tasks.pop(name).task:
                 _ = task.cancel()
         for name, (policy, track) in wanted.items():
-            lane = self._lanes.setdefault(name, _PolicyTask())
-            if (lane.task is None or lane.task.done()) and self._parts.clock.monotonic() >= lane.not_before:
-                lane.task = self._parts.objects.tasks.spawn(self._turn(lane, name, policy, track), name=self.name)
+            state = self._tasks.setdefault(name, _PolicyTask())
+            if (state.task is None or state.task.done()) and self._dr.clock.monotonic() >= state.not_before:
+                state.task = self._dr.objects.tasks.spawn(self._turn(state, name, policy, track), name=self.name)
         return Progress.IDLE
 
     async def _wanted(self) -> dict[str, tuple[Policy, PolicyCursor]]:
-        revision = self._parts.meta.view.revision({Part.RECORDS})
+        revision = self._dr.meta.view.revision({Part.RECORDS})
         if self._known[0] != revision:
-            begun = {kept.name: kept.value async for kept in self._tracks.each() if kept.value.last}
-            found = [kept async for kept in policies(self._parts).each() if kept.value.continuous]
+            begun = {kept.name: kept.value async for kept in self._cursors.each() if kept.value.last}
+            found = [kept async for kept in policies(self._dr).each() if kept.value.continuous]
             self._known = (
                 revision,
                 {kept.name: (kept.value, begun[kept.name]) for kept in found if kept.name in begun},
             )
         return self._known[1]
 
-    async def _turn(self, lane: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
+    async def _turn(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
         trouble, blocked, full = "", False, False
         try:
             if track.archive:
-                await self._ship(lane, name, policy, track)
-                await self._start_automatic_run(lane, name, track)
+                await self._ship(state, name, policy, track)
+                await self._start_automatic_run(state, name, track)
             else:
-                await self._start_run(lane, name)
+                await self._start_run(state, name)
         except DwError as error:
-            trouble, lane.not_before = error.message, self._parts.deadline(RETRY_SECONDS)
+            trouble, state.not_before = error.message, self._dr.deadline(RETRY_SECONDS)
             full = is_full(error)
             blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
         if (trouble, blocked) != (track.trouble, track.archiver_blocked):
@@ -103,41 +103,37 @@ class Archiver:
                 _log.warning("the archiver cannot ship", policy=name, reason=trouble)
             try:
                 if full and not track.archiver_blocked:
-                    await start_prune(self._parts, policy.repo)
-                await self._tracks.update(
+                    await start_prune(self._dr, policy.repo)
+                await self._cursors.update(
                     name, lambda old: replace(old or PolicyCursor(), trouble=trouble, archiver_blocked=blocked)
                 )
             except DwError as error:
                 _log.info("the archiver's state was not recorded", policy=name, reason=error.message)
 
-    async def _ship(self, lane: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
-        if lane.shipper is None or lane.shipper.serves != (policy, track.archive):
-            lane.shipper, lane.next_run = Shipper(self._parts, name, policy, track), 0.0
+    async def _ship(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
+        if state.shipper is None or state.shipper.serves != (policy, track.archive):
+            state.shipper, state.next_run = Shipper(self._dr, name, policy, track), 0.0
         last_backup = track.last.cut if track.last else Stamp(0)
-        while await lane.shipper.ship(last_backup, track.wanted) and self._known[1].get(name) == (policy, track):
+        while await state.shipper.ship(last_backup, track.wanted) and self._known[1].get(name) == (policy, track):
             pass
 
-    async def _start_automatic_run(self, lane: _PolicyTask, name: str, track: PolicyCursor) -> None:
+    async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
         """Starts a backup if the archive is long and no schedule ends it, or if it would not outlive a split."""
-        parts, outdated = self._parts, is_outdated(self._parts, track.source)
-        long = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < parts.clock.unix_ms()
+        dr, outdated = self._dr, is_outdated(self._dr, track.source)
+        long = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
         due = outdated or (long and track.source.shard_map_epoch == ANY_MAP)
-        if not due or parts.clock.monotonic() < lane.next_automatic_run or live_runs(parts, name):
+        if not due or dr.clock.monotonic() < state.next_automatic_run or live_runs(dr, name):
             return
-        if outdated or await schedules(parts).find(schedule_name(name)) is None:
+        if outdated or await schedules(dr).find(schedule_name(name)) is None:
             arguments = {"policy": name, "automatic": "true"}
-            await parts.jobs.start(
-                RUN_KIND, arguments, agreed="", force=False, asked_by="archiver", deadline=parts.deadline()
-            )
-        lane.next_automatic_run = parts.deadline(AUTOMATIC_AGAIN_SECONDS)
+            await dr.jobs.start(RUN_KIND, arguments, asked_by="archiver", deadline=dr.deadline())
+        state.next_automatic_run = dr.deadline(AUTOMATIC_AGAIN_SECONDS)
 
-    async def _start_run(self, lane: _PolicyTask, name: str) -> None:
+    async def _start_run(self, state: _PolicyTask, name: str) -> None:
         """Starts the backup with which a new archive begins."""
-        parts = self._parts
-        if parts.clock.monotonic() >= lane.next_run and not live_runs(parts, name):
-            kept = await self._tracks.find(name)  # a run may just have ended
+        dr = self._dr
+        if dr.clock.monotonic() >= state.next_run and not live_runs(dr, name):
+            kept = await self._cursors.find(name)  # a run may just have ended
             if kept is not None and not kept.value.archive:
-                await parts.jobs.start(
-                    RUN_KIND, {"policy": name}, agreed="", force=False, asked_by="archiver", deadline=parts.deadline()
-                )
-                lane.next_run = parts.deadline(RUN_AGAIN_SECONDS)
+                await dr.jobs.start(RUN_KIND, {"policy": name}, asked_by="archiver", deadline=dr.deadline())
+                state.next_run = dr.deadline(RUN_AGAIN_SECONDS)

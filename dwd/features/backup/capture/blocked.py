@@ -20,14 +20,12 @@ def is_blocked(error: DwError) -> bool:
     return is_full(error) or error.code in _ABSENT
 
 
-async def start_prune(parts: DrContext, repo: str) -> None:
+async def start_prune(dr: DrContext, repo: str) -> None:
     """Starts the scheduled prune ahead of its time. Without a schedule, people decide when backups go."""
-    if await schedules(parts).find(prune_schedule(repo)) is None:
+    if await schedules(dr).find(prune_schedule(repo)) is None:
         return
     try:
-        await parts.jobs.start(
-            PRUNE_KIND, {"repo": repo}, agreed="", force=False, asked_by="full target", deadline=parts.deadline()
-        )
+        await dr.jobs.start(PRUNE_KIND, {"repo": repo}, asked_by="full target", deadline=dr.deadline())
     except DwError as error:
         if error.retryable:
             raise

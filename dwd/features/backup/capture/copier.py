@@ -48,8 +48,8 @@ _COPIED = counter(
 class Copier:
     """Copies for one run or shipment. Raises Conflict HISTORY_LOST, and what reading and the target raise."""
 
-    def __init__(self, parts: DrContext, watcher: ScopeWatcher, blobs: BlobWriter, pace: Pace) -> None:
-        self._parts, self._watcher, self._blobs, self._pace = parts, watcher, blobs, pace
+    def __init__(self, dr: DrContext, watcher: ScopeWatcher, blobs: BlobWriter, pace: Pace) -> None:
+        self._dr, self._watcher, self._blobs, self._pace = dr, watcher, blobs, pace
         self._alone = asyncio.Lock()
         self._patient_until: float | None = None
 
@@ -87,7 +87,7 @@ class Copier:
                 limit=BLOCKS_A_ROUND,
             )
             try:
-                page = await self._parts.meta.read(query, deadline=self._parts.deadline())
+                page = await self._dr.meta.read(query, deadline=self._dr.deadline())
             except NotFound as error:
                 raise history_lost(f"the hold has let go of {image.bucket}/{image.key}") from error
             if not page.blocks:
@@ -126,20 +126,20 @@ class Copier:
         return [None if one.blob in unreadable else one for one in saved]
 
     async def _read(self, placed: PlacedBlock) -> Piece | None:
-        parts, waited = self._parts, False
+        dr, waited = self._dr, False
         while True:
-            deadline, length = parts.deadline(READ_SECONDS), placed.content.length
+            deadline, length = dr.deadline(READ_SECONDS), placed.content.length
             try:
-                async with parts.objects.budgets.reading.holding(length, deadline=deadline, line=__name__):
-                    piece = await read_extent(parts.objects, placed, deadline=deadline)
+                async with dr.objects.budgets.reading.holding(length, deadline=deadline, line=__name__):
+                    piece = await read_extent(dr.objects, placed, deadline=deadline)
             except (Corrupt, Unavailable) as error:
                 sought, placed = placed, await self._relocated(placed)
                 if placed != sought:
                     continue
                 if isinstance(error, Corrupt):
                     return None
-                self._patient_until, waited = self._patient_until or parts.deadline(ABSENCE_SECONDS), True
-                if parts.clock.monotonic() >= self._patient_until:
+                self._patient_until, waited = self._patient_until or dr.deadline(ABSENCE_SECONDS), True
+                if dr.clock.monotonic() >= self._patient_until:
                     return None
                 await asyncio.sleep(AGAIN_SECONDS)
             else:
@@ -149,9 +149,9 @@ class Copier:
 
     async def _relocated(self, placed: PlacedBlock) -> PlacedBlock:
         """Returns where an extent lies now. Raises Unavailable if its block has gone, so that rows are read anew."""
-        meta, owned = self._parts.meta, placed.owned
+        meta, owned = self._dr.meta, placed.owned
         query = FindBlocks(blocks=(owned.stored.block,))
-        found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._parts.deadline())
+        found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._dr.deadline())
         if not found.blocks:
             raise Unavailable("backup.moved", "a block was stored anew while it was copied", hint="try again")
         return replace(placed, owned=found.blocks[0])

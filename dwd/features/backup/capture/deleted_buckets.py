@@ -22,33 +22,33 @@ KEYS_MAX = PAGE_MAX
 """Readers look at one page of records."""
 
 
-def deleted_keys(parts: DrContext) -> DeletedKeys:
-    return DeletedKeys(parts.meta, parts.clock, parts.ring)
+def deleted_keys(dr: DrContext) -> DeletedKeys:
+    return DeletedKeys(dr.meta, dr.clock, dr.ring)
 
 
-async def keep_key(parts: DrContext, row: BucketRow, deadline: float) -> None:
+async def keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     """Is a finalizer of `dwd.meta.deletion`. Raises Unavailable backup.deleted_keys."""
-    meta = parts.meta
+    meta = dr.meta
     if meta.version(CONTROL_GROUP) < VERSION or not meta.view.has_records(TRACK_KIND):
         return
-    if not (holds := await _unshipped(parts, row.name, {}, deadline)):
+    if not (holds := await _unshipped(dr, row.name, {}, deadline)):
         return
-    if len(meta.view.records(f"{KIND}/")) >= KEYS_MAX and await sweep_keys(parts) >= KEYS_MAX:
+    if len(meta.view.records(f"{KIND}/")) >= KEYS_MAX and await sweep_keys(dr) >= KEYS_MAX:
         raise Unavailable(
             "backup.deleted_keys",
             f"a continuous backup has yet to archive {KEYS_MAX:,} deleted buckets; `dwctl backup status` says why",
             hint="try again once it has caught up; or run a backup of its policy, or remove the policy",
         )
-    await deleted_keys(parts).keep(row, max(one.newest for one in holds))
+    await deleted_keys(dr).keep(row, max(one.newest for one in holds))
 
 
-async def sweep_keys(parts: DrContext) -> int:
+async def sweep_keys(dr: DrContext) -> int:
     """Removes the keys that no archive needs any more, and returns how many stay."""
-    if not parts.meta.view.has_records(KIND):
+    if not dr.meta.view.has_records(KIND):
         return 0
-    records, known, left = deleted_keys(parts).records, dict[GroupId, list[HoldRow]](), 0
+    records, known, left = deleted_keys(dr).records, dict[GroupId, list[HoldRow]](), 0
     for kept in [kept async for kept in records.each()]:  # all are listed before the first shard is asked
-        holds = await _unshipped(parts, kept.value.bucket, known, parts.deadline())
+        holds = await _unshipped(dr, kept.value.bucket, known, dr.deadline())
         if any(one.oldest <= kept.value.through for one in holds):
             left += 1
         else:
@@ -56,21 +56,19 @@ async def sweep_keys(parts: DrContext) -> int:
     return left
 
 
-async def _unshipped(
-    parts: DrContext, bucket: str, known: dict[GroupId, list[HoldRow]], deadline: float
-) -> list[HoldRow]:
+async def _unshipped(dr: DrContext, bucket: str, known: dict[GroupId, list[HoldRow]], deadline: float) -> list[HoldRow]:
     """Returns the holds over a bucket whose changes wait for an archive. `known` caches them by shard."""
-    shards = parts.meta.holders(bucket)
+    shards = dr.meta.holders(bucket)
     for shard in shards:
         if shard not in known:
-            holds = (await parts.meta.read_group(shard, GetHolds(), deadline=deadline)).holds
-            known[shard] = [one for one in holds if one.newest and not one.broken and await _is_archived(parts, one)]
+            holds = (await dr.meta.read_group(shard, GetHolds(), deadline=deadline)).holds
+            known[shard] = [one for one in holds if one.newest and not one.broken and await _is_archived(dr, one)]
     return [one for shard in shards for one in known[shard] if one.bucket in {"", bucket}]
 
 
-async def _is_archived(parts: DrContext, hold: HoldRow) -> bool:
+async def _is_archived(dr: DrContext, hold: HoldRow) -> bool:
     """A policy that is no longer continuous can resume its archive until its next run."""
     name, _ = hold_origin(hold.hold)
-    if (policy := await policies(parts).find(name)) is None:
+    if (policy := await policies(dr).find(name)) is None:
         return False
-    return policy.value.continuous or bool((track := await policy_cursors(parts).find(name)) and track.value.archive)
+    return policy.value.continuous or bool((track := await policy_cursors(dr).find(name)) and track.value.archive)

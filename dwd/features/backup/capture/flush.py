@@ -16,26 +16,26 @@ WAIT_SECONDS = 20.0
 LOOK_SECONDS = 0.1
 
 
-async def force_flush(parts: DrContext, policy: str, track: PolicyCursor, stamp: Stamp) -> Stamp:
+async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: Stamp) -> Stamp:
     """Waits a limited time for the policy's archive to reach a stamp, and returns the stamp that it reached."""
-    deadline = parts.deadline(WAIT_SECONDS)
-    await update_cursor(parts, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
+    deadline = dr.deadline(WAIT_SECONDS)
+    await update_cursor(dr, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
     while True:
-        hold, rows = await hold_of(parts, track)
+        hold, rows = await hold_of(dr, track)
         reached = min((row.since for row in rows.values()), default=Stamp(track.archive))
-        if reached >= stamp or not hold.is_whole(rows) or parts.clock.monotonic() >= deadline:
+        if reached >= stamp or not hold.is_whole(rows) or dr.clock.monotonic() >= deadline:
             return reached
         await asyncio.sleep(LOOK_SECONDS)
 
 
-async def force_flush_all(parts: DrContext, repo: str, stamp: Stamp) -> None:
+async def force_flush_all(dr: DrContext, repo: str, stamp: Stamp) -> None:
     """Flushes every archive that this cluster keeps in a repository, unless the stamp is in the future."""
 
     async def urge_one(policy: str) -> None:
-        kept = await policy_cursors(parts).find(policy)
+        kept = await policy_cursors(dr).find(policy)
         if kept is not None and 0 < kept.value.archive < stamp:
-            await force_flush(parts, policy, kept.value, stamp)
+            await force_flush(dr, policy, kept.value, stamp)
 
-    names = [kept.name async for kept in policies(parts).each() if kept.value.continuous and kept.value.repo == repo]
-    if names and stamp_ms(stamp) <= parts.clock.unix_ms() + SKEW_SECONDS_MAX * 1000:
+    names = [kept.name async for kept in policies(dr).each() if kept.value.continuous and kept.value.repo == repo]
+    if names and stamp_ms(stamp) <= dr.clock.unix_ms() + SKEW_SECONDS_MAX * 1000:
         await for_each_concurrent(names, urge_one, at_once=len(names))

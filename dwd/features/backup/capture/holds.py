@@ -52,7 +52,7 @@ def history_lost(reason: str) -> Conflict:
 class Hold:
     """Every call raises what asking and proposing raise. A job passes its `fence`."""
 
-    parts: DrContext
+    dr: DrContext
     name: str
     shards: tuple[GroupId, ...]
     fence: Fence | None = None
@@ -64,7 +64,7 @@ class Hold:
         async def tell(shard: GroupId) -> None:
             more = True
             while more:
-                receipt = await self.parts.meta.shard(shard, command, deadline=self.parts.deadline(), fence=self.fence)
+                receipt = await self.dr.meta.shard(shard, command, deadline=self.dr.deadline(), fence=self.fence)
                 stamps[shard], more = receipt.stamp, receipt.more
 
         await for_each_concurrent(self.shards if shards is None else shards, tell, at_once=SHARDS_AT_ONCE)
@@ -75,14 +75,14 @@ class Hold:
 
         Shards have their own clocks. So each gets a command that does nothing, until all have passed the foremost.
         """
-        mark, deadline = TrimHistory(hold=self.name, through=Stamp(0)), self.parts.deadline()
+        mark, deadline = TrimHistory(hold=self.name, through=Stamp(0)), self.dr.deadline()
         stamps = await self.send(mark)
         cut = max(stamps.values())
         while behind := [shard for shard, stamp in stamps.items() if stamp < cut]:
             stamps = await self.send(mark, behind)
             if (least := min(stamps.values())) < cut:
                 skew = (stamp_ms(cut) - stamp_ms(least) + 1) / 1000
-                if skew > SKEW_SECONDS_MAX or self.parts.clock.monotonic() > deadline:
+                if skew > SKEW_SECONDS_MAX or self.dr.clock.monotonic() > deadline:
                     message = f"the clocks of the shards are {skew:.1f} s apart"
                     raise Unavailable("backup.clocks", message, hint="set the clocks of the nodes right")
                 await asyncio.sleep(skew)
@@ -93,7 +93,7 @@ class Hold:
         found: dict[GroupId, HoldRow] = {}
 
         async def ask(shard: GroupId) -> None:
-            answer = await self.parts.meta.read_group(shard, GetHolds(), deadline=self.parts.deadline())
+            answer = await self.dr.meta.read_group(shard, GetHolds(), deadline=self.dr.deadline())
             found.update((shard, row) for row in answer.holds if row.hold == self.name)
 
         await for_each_concurrent(self.shards, ask, at_once=SHARDS_AT_ONCE)
@@ -126,7 +126,7 @@ class Hold:
     async def _page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
         """A change from before a split may name another shard's block, which goes with that shard's history."""
         try:
-            return await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())
+            return await self.dr.meta.read_group(shard, query, deadline=self.dr.deadline())
         except Unavailable as error:
             if error.code == "meta.foreign_blocks":
                 rows = await self.rows()

@@ -21,20 +21,20 @@ class Pace:
     It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
     """
 
-    def __init__(self, parts: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:
+    def __init__(self, dr: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:
         self.gentle = False
         """Clients are busy: pieces of work are to be small, and to come one after another."""
-        self._parts, self._gives_way = parts, gives_way
+        self._dr, self._gives_way = dr, gives_way
         rate = bytes_per_second
-        self._tokens = TokenBucket(parts.clock, rate=rate, burst=rate) if rate else None
+        self._tokens = TokenBucket(dr.clock, rate=rate, burst=rate) if rate else None
         self._pacer = Pacer(PACE)
         self._counters = [one for one in instruments() if isinstance(one, Counter) and one.name in _REQUESTS]
-        self._rested_at = self._looked_at = parts.clock.monotonic()
+        self._rested_at = self._looked_at = dr.clock.monotonic()
         self._seen = self._activity()
 
     async def spend(self, size: int) -> None:
         """Returns when the next piece of work may begin, after one of so many bytes."""
-        now = self._parts.clock.monotonic()
+        now = self._dr.clock.monotonic()
         if self._gives_way and now - self._looked_at >= LOOK_SECONDS:
             seen = self._activity()
             self.gentle = seen - self._seen >= BUSY_A_SECOND * (now - self._looked_at)
@@ -42,8 +42,8 @@ class Pace:
         await asyncio.sleep(self._pacer.pause_after(now - self._rested_at) if self.gentle else 0)
         while self._tokens is not None and (pause := self._tokens.take(size)):  # noqa: ASYNC110 - waits for time
             await asyncio.sleep(pause)
-        self._rested_at = self._parts.clock.monotonic()
+        self._rested_at = self._dr.clock.monotonic()
 
     def _activity(self) -> float:
-        meta = self._parts.meta
+        meta = self._dr.meta
         return sum(sum(one.values().values()) for one in self._counters) + sum(map(meta.position, meta.shards()))

@@ -26,45 +26,45 @@ def schedule_name(policy: str) -> str:
     return f"backup/{policy}"
 
 
-async def require_policy(parts: DrContext, name: str) -> Policy:
+async def require_policy(dr: DrContext, name: str) -> Policy:
     """Returns a policy. Raises NotFound."""
-    kept = await policies(parts).find(name)
+    kept = await policies(dr).find(name)
     if kept is None:
         hint = "`dwctl backup policy list` shows them"
         raise NotFound("backup.no_such_policy", f"there is no backup policy {name[:64]!r}", hint=hint)
     return kept.value
 
 
-async def set_policy(parts: DrContext, name: str, policy: Policy, timetable: Timetable | None, *, by: str) -> None:
+async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timetable | None, *, by: str) -> None:
     """Keeps a policy in place of the one of that name. Raises InvalidArgument, NotFound, Conflict."""
     check_name(name, "policy")
     _check(policy)
     for times in filter(None, (timetable, Timetable(cron="daily", zone=policy.retention.zone))):
-        _ = times.next_after(parts.clock.unix_ms())
-    await require_repo(parts, policy.repo, writable=True)
-    known = {kept.name: kept.value async for kept in policies(parts).each()}
+        _ = times.next_after(dr.clock.unix_ms())
+    await require_repo(dr, policy.repo, writable=True)
+    known = {kept.name: kept.value async for kept in policies(dr).each()}
     if len(known.keys() | {name}) > POLICIES_MAX:
         raise Conflict("backup.policies", f"there may be {POLICIES_MAX} policies", hint="remove one")
     if policy.scope.bucket and (name not in known or known[name].scope != policy.scope):
-        await fresh_bucket(parts.objects, policy.scope.bucket, deadline=parts.deadline())
-    await policies(parts).put(name, policy)
+        await fresh_bucket(dr.objects, policy.scope.bucket, deadline=dr.deadline())
+    await policies(dr).put(name, policy)
     if timetable is None:
-        await schedules(parts).remove(schedule_name(name))
+        await schedules(dr).remove(schedule_name(name))
     else:
         arguments = {"policy": name}
         await set_schedule(
-            parts, schedule_name(name), kind=RUN_KIND, arguments=arguments, timetable=timetable, asked_by=by
+            dr, schedule_name(name), kind=RUN_KIND, arguments=arguments, timetable=timetable, asked_by=by
         )
 
 
-async def remove_policy(parts: DrContext, name: str) -> None:
+async def remove_policy(dr: DrContext, name: str) -> None:
     """Removes a policy and leaves its backups. Raises NotFound, and Conflict while it runs."""
-    await require_policy(parts, name)
-    for job in map(job_name, live_runs(parts, name)):
+    await require_policy(dr, name)
+    for job in map(job_name, live_runs(dr, name)):
         raise Conflict("backup.running", f"job {job} backs this policy up", hint=f"wait, or `dwctl job cancel {job}`")
-    await schedules(parts).remove(schedule_name(name))
-    await policies(parts).remove(name)
-    await policy_cursors(parts).put(name, PolicyCursor())
+    await schedules(dr).remove(schedule_name(name))
+    await policies(dr).remove(name)
+    await policy_cursors(dr).put(name, PolicyCursor())
 
 
 def _check(policy: Policy) -> None:

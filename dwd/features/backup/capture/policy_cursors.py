@@ -92,46 +92,46 @@ def control_digest(saved: bytes) -> bytes:
     return hashlib.sha256(saved).digest()
 
 
-def policy_cursors(parts: DrContext) -> Records[PolicyCursor]:
+def policy_cursors(dr: DrContext) -> Records[PolicyCursor]:
     """Returns the cursors, keyed by policy name."""
-    return parts.records(TRACK_KIND, PolicyCursor)
+    return dr.records(TRACK_KIND, PolicyCursor)
 
 
-def source_of(parts: DrContext, policy: Policy) -> Source:
+def source_of(dr: DrContext, policy: Policy) -> Source:
     """Returns the source that a new base of the policy gets."""
-    inherited = parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
-    epoch = ANY_MAP if inherited else _epoch(parts)
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_recoveries(parts)))
+    inherited = dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+    epoch = ANY_MAP if inherited else _epoch(dr)
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_recoveries(dr)))
 
 
-def _recoveries(parts: DrContext) -> list[Stamp]:
+def _recoveries(dr: DrContext) -> list[Stamp]:
     """Returns when the cluster was recovered from the loss of a quorum."""
-    return [row.changed for row in parts.meta.view.topology().settings if row.name.startswith("recovery.")]
+    return [row.changed for row in dr.meta.view.topology().settings if row.name.startswith("recovery.")]
 
 
-def is_recovered_since_base(parts: DrContext, track: PolicyCursor) -> bool:
+def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
     """Returns whether a quorum was recovered since the base. A base of release 1.1 whose job is gone counts as old."""
     if track.last is None:
         return False
     if track.source.recoveries is not None:
-        return track.source.recoveries < len(_recoveries(parts))
-    base = parts.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
-    return any(base is None or base.created < stamp for stamp in _recoveries(parts))
+        return track.source.recoveries < len(_recoveries(dr))
+    base = dr.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
+    return any(base is None or base.created < stamp for stamp in _recoveries(dr))
 
 
-def is_current(parts: DrContext, policy: Policy, source: Source) -> bool:
+def is_current(dr: DrContext, policy: Policy, source: Source) -> bool:
     """Returns whether a hold that was set for the source still serves the policy."""
     same = (source.repo, source.scope) == (policy.repo, policy.scope)
-    return same and source.shard_map_epoch in {ANY_MAP, _epoch(parts)}
+    return same and source.shard_map_epoch in {ANY_MAP, _epoch(dr)}
 
 
-def is_outdated(parts: DrContext, source: Source) -> bool:
+def is_outdated(dr: DrContext, source: Source) -> bool:
     """Returns whether the next split would invalidate this source, but not the source of a new base."""
-    return source.shard_map_epoch != ANY_MAP and parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+    return source.shard_map_epoch != ANY_MAP and dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
 
 
-def _epoch(parts: DrContext) -> int:
-    return parts.meta.view.topology().shard_map.epoch
+def _epoch(dr: DrContext) -> int:
+    return dr.meta.view.topology().shard_map.epoch
 
 
 def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
@@ -139,25 +139,25 @@ def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[G
     return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
 
 
-async def hold_of(parts: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
+async def hold_of(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
     """Returns the cursor's hold in the current shards, and its rows."""
 
     async def look() -> tuple[Hold, dict[GroupId, HoldRow]]:
-        hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
+        hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))
         return hold, await hold.rows()
 
-    return await parts.meta.following(look, deadline=parts.deadline())
+    return await dr.meta.following(look, deadline=dr.deadline())
 
 
-def shards_of(parts: DrContext, scope: Scope) -> tuple[GroupId, ...]:
+def shards_of(dr: DrContext, scope: Scope) -> tuple[GroupId, ...]:
     """Returns the shards that may have versions of a scope. Raises Unavailable while this node knows of none."""
-    _ = parts.meta.view.shard_ranges()
-    return parts.meta.holders(scope.bucket) if scope.bucket else parts.meta.shards()
+    _ = dr.meta.view.shard_ranges()
+    return dr.meta.holders(scope.bucket) if scope.bucket else dr.meta.shards()
 
 
-def live_runs(parts: DrContext, policy: str) -> list[JobId]:
+def live_runs(dr: DrContext, policy: str) -> list[JobId]:
     """Returns a policy's unfinished runs, oldest first, from the local replica of the control group."""
-    return [row.job for row in runs_of(parts.meta.view.live_jobs(), policy)]
+    return [row.job for row in runs_of(dr.meta.view.live_jobs(), policy)]
 
 
 def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
@@ -165,21 +165,21 @@ def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
     return [row for row in jobs if row.kind == RUN_KIND and JobArgument(name="policy", value=policy) in row.arguments]
 
 
-async def end_archive(parts: DrContext, policy: str, archive: int, since: Stamp, reason: str) -> None:
+async def end_archive(dr: DrContext, policy: str, archive: int, since: Stamp, reason: str) -> None:
     """Records a gap and stops the archiver, unless the policy has left that archive already."""
-    kept = await policy_cursors(parts).find(policy)
+    kept = await policy_cursors(dr).find(policy)
     if kept is None or not archive or kept.value.archive != archive:
         return
     _log.warning("the archive has a gap until the next backup", policy=policy, reason=reason)
     gap = Gap(policy=policy, since=since, reason=reason)
-    await gaps(parts, kept.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
-    await update_cursor(parts, policy, archive, lambda old: replace(old, archive=0))
+    await gaps(dr, kept.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
+    await update_cursor(dr, policy, archive, lambda old: replace(old, archive=0))
 
 
 async def update_cursor(
-    parts: DrContext, policy: str, archive: int, change: Callable[[PolicyCursor], PolicyCursor]
+    dr: DrContext, policy: str, archive: int, change: Callable[[PolicyCursor], PolicyCursor]
 ) -> None:
     """Updates a policy's cursor, unless the policy no longer uses that archive."""
-    await policy_cursors(parts).update(
+    await policy_cursors(dr).update(
         policy, lambda old: change(old) if old and old.archive == archive else old or PolicyCursor()
     )

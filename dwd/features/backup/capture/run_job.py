@@ -69,14 +69,14 @@ class RunKind:
 
     name = RUN_KIND
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts, self._tracks = parts, policy_cursors(parts)
+    def __init__(self, dr: DrContext) -> None:
+        self._dr, self._cursors = dr, policy_cursors(dr)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
         if arguments.keys() - {"full", "automatic"} != {"policy"} or flags - {"true", "false"}:
             raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and perhaps full=true")
-        policy = await require_policy(self._parts, arguments["policy"])
+        policy = await require_policy(self._dr, arguments["policy"])
         what = f"{policy.scope.bucket}/{policy.scope.prefix}" if policy.scope.bucket else "the whole cluster"
         return JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
 
@@ -103,20 +103,20 @@ class RunKind:
         await for_each_concurrent((work, speak), lambda act: act(), at_once=2)
 
     async def _run(self, job: RunningJob) -> None:
-        parts, name = self._parts, job.arguments["policy"]
-        policy = await require_policy(parts, name)
-        if (first := min(live_runs(parts, name), default=job.id)) < job.id:
+        dr, name = self._dr, job.arguments["policy"]
+        policy = await require_policy(dr, name)
+        if (first := min(live_runs(dr, name), default=job.id)) < job.id:
             raise Busy("backup.running", f"job {job_name(first)} backs this policy up", hint="let it end")
-        track = await self._tracks.update(name, lambda old: old or PolicyCursor(), fence=job.fence)
+        track = await self._cursors.update(name, lambda old: old or PolicyCursor(), fence=job.fence)
         if track.last is not None and track.last.job == job.id:
             return None
-        await repo_lock.enter(parts, policy.repo, job)
-        repository = await open_named(parts, policy.repo)
-        await settle(parts, policy.repo, repository)
-        writer = await open_writer(repository, parts.cluster)
+        await repo_lock.enter(dr, policy.repo, job)
+        repository = await open_named(dr, policy.repo)
+        await settle(dr, policy.repo, repository)
+        writer = await open_writer(repository, dr.cluster)
         await repository.keep_reserve()
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        if cursor is None or not is_current(parts, policy, cursor.source):
+        if cursor is None or not is_current(dr, policy, cursor.source):
             cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)
         while True:
             await job.report(cursor=to_json(cursor), flush=True)
@@ -129,33 +129,33 @@ class RunKind:
                 _log.warning("a backup takes a new base", policy=name, reason=error.message)
                 if cursor.archive and (previous := await _last_manifest(writer.repository, track)):
                     covered, _ = await reach(writer.repository, previous)
-                    await end_archive(parts, name, cursor.archive, covered, error.message)
+                    await end_archive(dr, name, cursor.archive, covered, error.message)
             cursor = await self._base(job, policy, cursor)
 
     async def _give_way(self, job: RunningJob, error: DwError) -> None:
         """Raises the alarm. On a full target it also lets a prune in, and asks for one once."""
-        parts, name = self._parts, job.arguments["policy"]
-        repo = (await require_policy(parts, name)).repo
-        track = await self._tracks.update(
+        dr, name = self._dr, job.arguments["policy"]
+        repo = (await require_policy(dr, name)).repo
+        track = await self._cursors.update(
             name, lambda old: replace(old or PolicyCursor(), blocked=error.message), fence=job.fence
         )
         if not is_full(error):
             return
         await job.report(blocker=error.message, flush=True)  # whoever goes on has the cursor whose files are spared
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        await repo_lock.leave(parts, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
+        await repo_lock.leave(dr, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
         if track.pruned_for != job.id:
-            await start_prune(parts, repo)
-            await self._tracks.update(
+            await start_prune(dr, repo)
+            await self._cursors.update(
                 name, lambda old: replace(old or PolicyCursor(), pruned_for=job.id), fence=job.fence
             )
 
     async def verify(self, job: RunningJob) -> None:
         """Reads the manifest back. Fails if it lacks other bytes than the backup before it did."""
-        kept = await self._tracks.find(job.arguments["policy"])
+        kept = await self._cursors.find(job.arguments["policy"])
         if kept is None or (run := kept.value.last) is None:
             raise Conflict("backup.policy_removed", "the policy was removed meanwhile", hint="see `dwctl backup list`")
-        found = await _last_manifest(await open_named(self._parts, kept.value.source.repo), kept.value)
+        found = await _last_manifest(await open_named(self._dr, kept.value.source.repo), kept.value)
         if found is None:
             raise Corrupt("backup.not_kept", "the target has not kept the manifest", hint="use `dwctl backup verify`")
         caveat = self._of_strong_buckets(found.scope.bucket)
@@ -172,7 +172,7 @@ class RunKind:
 
     def _of_strong_buckets(self, bucket: str) -> str:
         """A majority of regions acknowledges a strong write, and this region need not be among them."""
-        view = self._parts.meta.view
+        view = self._dr.meta.view
         if view.federation() is None:
             return ""
         names = [bucket] if bucket else [row.name for page in view.bucket_pages() for row in page]
@@ -194,20 +194,20 @@ class RunKind:
         """Returns the beginning of a run that builds on the last, if there is one to build on."""
         if job.arguments.get("full") == "true" or track.loss:
             return None
-        if not is_current(self._parts, policy, track.source) or is_outdated(self._parts, track.source):
+        if not is_current(self._dr, policy, track.source) or is_outdated(self._dr, track.source):
             return None
         if (previous := await _last_manifest(repository, track)) is None:
             return None
         if track.archive and not policy.continuous:
             name = job.arguments["policy"]
-            track = await self._tracks.update(
+            track = await self._cursors.update(
                 name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence
             )
         return Cursor(
             source=track.source,
             hold=track.hold,
             since=previous.cut,
-            started_unix_ms=self._parts.clock.unix_ms(),
+            started_unix_ms=self._dr.clock.unix_ms(),
             previous=previous.path,
             archive=track.archive,
             tree=previous.tree,
@@ -215,29 +215,29 @@ class RunKind:
 
     async def _base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
         """Sets a new hold, and returns the beginning of a scan."""
-        parts, scope, source = self._parts, policy.scope, source_of(self._parts, policy)
-        kept = await self._tracks.find(job.arguments["policy"])
-        if kept and job.arguments.get("full") != "true" and is_recovered_since_base(parts, kept.value):
+        dr, scope, source = self._dr, policy.scope, source_of(self._dr, policy)
+        kept = await self._cursors.find(job.arguments["policy"])
+        if kept and job.arguments.get("full") != "true" and is_recovered_since_base(dr, kept.value):
             source = replace(source, recoveries=0)  # only a base that an operator asks for ends the alarm
-        hold = Hold(parts, hold_name(job.arguments["policy"], job.id), shards_of(parts, scope), job.fence)
+        hold = Hold(dr, hold_name(job.arguments["policy"], job.id), shards_of(dr, scope), job.fence)
         await hold.send(ReleaseHold(hold=hold.name))
         await hold.send(SetHold(hold=hold.name, bucket=scope.bucket, prefix=scope.prefix, bytes_max=policy.hold_bytes))
         return Cursor(
             source=source,
             hold=hold.name,
             since=await hold.cut(),
-            started_unix_ms=failed.started_unix_ms if failed else parts.clock.unix_ms(),
+            started_unix_ms=failed.started_unix_ms if failed else dr.clock.unix_ms(),
             bases=failed.bases + 1 if failed else 1,
         )
 
     async def _take(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
-        parts, name = self._parts, job.arguments["policy"]
-        pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
-        builder = TreeBuilder(parts, job, writer, pace, cursor)
+        dr, name = self._dr, job.arguments["policy"]
+        pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
+        builder = TreeBuilder(dr, job, writer, pace, cursor)
         cursor, control = await builder.gather()
-        if (kept := await self._tracks.find(name)) and not kept.value.blocked:  # repacking needs room first
+        if (kept := await self._cursors.find(name)) and not kept.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
-        if not is_current(parts, policy, cursor.source):
+        if not is_current(dr, policy, cursor.source):
             raise history_lost("the map of shards changed")
         if not cursor.archive:
             await self._leave_archive(job, policy, cursor)
@@ -249,9 +249,9 @@ class RunKind:
             cut=cursor.cut,
             positions=dict.fromkeys(builder.streams, cursor.cut),
             control=control,
-            newest=max(await written(parts, policy.repo), default=0),
+            newest=max(await written(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
-            archived=archive_ends(await repo_lock.archive_stamps(parts, policy.repo), name),
+            archived=archive_ends(await repo_lock.archive_stamps(dr, policy.repo), name),
         )
         run = Run(
             backup=manifest.number,
@@ -260,15 +260,15 @@ class RunKind:
             cut=cursor.cut,
             job=job.id,
             started_unix_ms=cursor.started_unix_ms,
-            ended_unix_ms=parts.clock.unix_ms(),
+            ended_unix_ms=dr.clock.unix_ms(),
             added_bytes=cursor.added_bytes,
         )
-        await runs(parts, policy.repo).put(numbered(run.backup), run, fence=job.fence)
-        loss, kept = await _loss_in(writer.repository, manifest, job.id), await self._tracks.find(name)
+        await runs(dr, policy.repo).put(numbered(run.backup), run, fence=job.fence)
+        loss, kept = await _loss_in(writer.repository, manifest, job.id), await self._cursors.find(name)
         if kept is not None and kept.value.loss == loss:
             loss = kept.value.loss
         if cursor.archive:
-            await self._tracks.update(
+            await self._cursors.update(
                 name,
                 lambda old: replace(old, last=run, loss=loss or old.loss, blocked="") if old else PolicyCursor(),
                 fence=job.fence,
@@ -286,7 +286,7 @@ class RunKind:
                 control=control_digest(control),
                 control_changed_unix_ms=kept.value.control_changed_unix_ms if kept else 0,
             )
-            await self._tracks.put(name, track, fence=job.fence)
+            await self._cursors.put(name, track, fence=job.fence)
         _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)
 
     async def _leave_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
@@ -295,14 +295,14 @@ class RunKind:
         Readers follow the newest manifest. If the job ends right after writing that, nobody would find later shipments.
         """
         name = job.arguments["policy"]
-        kept = await self._tracks.find(name)
+        kept = await self._cursors.find(name)
         if kept is None or not (track := kept.value).archive:
             return
-        if policy.continuous and is_current(self._parts, policy, track.source):
-            reached = await force_flush(self._parts, name, track, cursor.cut)
+        if policy.continuous and is_current(self._dr, policy, track.source):
+            reached = await force_flush(self._dr, name, track, cursor.cut)
             if reached < cursor.cut:
-                await end_archive(self._parts, name, track.archive, reached, "the archiver was behind a new base")
-        await self._tracks.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
+                await end_archive(self._dr, name, track.archive, reached, "the archiver was behind a new base")
+        await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
 
 
 async def _loss_in(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:

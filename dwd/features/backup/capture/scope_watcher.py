@@ -29,11 +29,11 @@ class ScopeWatcher:
     One `look` before a cut and one after it therefore find every bucket that has versions at the cut.
     """
 
-    def __init__(self, parts: DrContext, scope: Scope, *, archiving: bool = False) -> None:
+    def __init__(self, dr: DrContext, scope: Scope, *, archiving: bool = False) -> None:
         self.control = SavedControl()
-        self._parts, self._scope, self._archiving = parts, scope, archiving
-        self._keys = ObjectKeys(parts.ring, self)
-        self._deleted_keys = deleted_keys(parts)
+        self._dr, self._scope, self._archiving = dr, scope, archiving
+        self._keys = ObjectKeys(dr.ring, self)
+        self._deleted_keys = deleted_keys(dr)
         self.revision = self._records_revision = -1
         self._latest = self.control
         self._rows: dict[str, dict[int, BucketRow]] = {}
@@ -41,19 +41,19 @@ class ScopeWatcher:
 
     async def look(self) -> None:
         """Reads every change to the control group that was acknowledged before the call."""
-        meta = self._parts.meta
-        await meta.refresh_view(deadline=self._parts.deadline())
+        meta = self._dr.meta
+        await meta.refresh_view(deadline=self._dr.deadline())
         revision = meta.view.revision(_SAVED)
         records_revision = meta.view.revision({Part.RECORDS})
         if revision == self.revision:
             if records_revision != self._records_revision and not self._scope.bucket:  # most records are not saved
-                records = await save_records(self._parts)
+                records = await save_records(self._dr)
                 self._latest = replace(self._latest, records=records)
                 self.control, self._records_revision = replace(self.control, records=records), records_revision
             return
         if self._deleted > DELETED_BUCKETS_MAX:
             self.forget_deleted()
-        self._latest = latest = await save_control(self._parts, self._scope)
+        self._latest = latest = await save_control(self._dr, self._scope)
         for row in filter(None, (meta.view.bucket(one.name) for one in latest.buckets)):
             self._rows.setdefault(row.name, {})[row.created] = row
         self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)
@@ -72,7 +72,7 @@ class ScopeWatcher:
 
     def named_key(self, name: str) -> NamedKeyRow | None:
         """Returns a key as enabled, so that its objects are backed up. The control state records its real status."""
-        row = self._parts.meta.view.named_key(name)
+        row = self._dr.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
 
     def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:

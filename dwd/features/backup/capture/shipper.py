@@ -56,12 +56,12 @@ COPIED_AT_ONCE = 128
 class Shipper:
     """Serves one archive, for as long as this node leads control."""
 
-    def __init__(self, parts: DrContext, name: str, policy: Policy, track: PolicyCursor) -> None:
+    def __init__(self, dr: DrContext, name: str, policy: Policy, track: PolicyCursor) -> None:
         self.serves = (policy, track.archive)
-        self._parts, self._name, self._policy, self._track = parts, name, policy, track
-        self._hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
-        self._watcher = ScopeWatcher(parts, track.source.scope, archiving=True)
-        self._pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=False)
+        self._dr, self._name, self._policy, self._track = dr, name, policy, track
+        self._hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))
+        self._watcher = ScopeWatcher(dr, track.source.scope, archiving=True)
+        self._pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=False)
         self._opened: tuple[int, Repository] | None = None
         self._shipped: tuple[Stamp, SavedControl] | None = None
         self._marked: ArchiveEnd | None = None
@@ -69,9 +69,9 @@ class Shipper:
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Makes one shipment if one is due, or ends the archive with a gap. Returns whether a backlog is left."""
         await self._watcher.look()
-        self._hold, rows = await hold_of(self._parts, self._track)
+        self._hold, rows = await hold_of(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
-        if not is_current(self._parts, self._policy, self._track.source):
+        if not is_current(self._dr, self._policy, self._track.source):
             reason = "the repository, the scope or the map of shards changed"
         elif not self._hold.is_whole(rows):
             reason = "more changes waited than the hold may keep"
@@ -79,7 +79,7 @@ class Shipper:
             not any(row.newest for row in rows.values())
             and since >= wanted
             and self._shipped == (last_backup, self._watcher.control)
-            and self._parts.clock.unix_ms() - stamp_ms(since) < HEARTBEAT_MS
+            and self._dr.clock.unix_ms() - stamp_ms(since) < HEARTBEAT_MS
         ):
             self._watcher.forget_deleted()
             return False
@@ -94,19 +94,19 @@ class Shipper:
                 if any(row.since != rows[shard].since for shard, row in (await self._hold.rows()).items()):
                     return True  # the leader before this one has shipped it
                 reason = error.message
-        await end_archive(self._parts, self._name, self._track.archive, max(since, last_backup), reason)
+        await end_archive(self._dr, self._name, self._track.archive, max(since, last_backup), reason)
         return False
 
     async def _ship_all(self, rows: dict[GroupId, HoldRow], last_backup: Stamp) -> bool:
-        parts, repo, before = self._parts, self._policy.repo, self._watcher.revision
+        dr, repo, before = self._dr, self._policy.repo, self._watcher.revision
         shipped, self._shipped = self._shipped, None  # after a failure nobody knows which shards have got how far
-        async with repo_lock.repo_lease(parts, repo, f"{self._name}@{parts.node}") as visit:
+        async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as visit:
             if self._opened is None or self._opened[0] != visit.generation or shipped is None:
-                self._opened = (visit.generation, await open_named(parts, repo))
-            await settle(parts, repo, self._opened[1])
-            writer = await open_writer(self._opened[1], parts.cluster, refresh=False)
+                self._opened = (visit.generation, await open_named(dr, repo))
+            await settle(dr, repo, self._opened[1])
+            writer = await open_writer(self._opened[1], dr.cluster, refresh=False)
             cut = await self._hold.cut()
-            kept = await policy_cursors(parts).find(self._name)
+            kept = await policy_cursors(dr).find(self._name)
             if kept is None or kept.value.archive != self._track.archive:
                 return False  # the hold may serve a newer archive, which would lack what is trimmed here
             await self._watcher.look()
@@ -128,7 +128,7 @@ class Shipper:
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)
         if digest != kept.value.control:
             await update_cursor(
-                parts, self._name, end.hold, lambda old: replace(old, control=digest, control_changed_unix_ms=0)
+                dr, self._name, end.hold, lambda old: replace(old, control=digest, control_changed_unix_ms=0)
             )
         self._shipped, behind = (last_backup, control), min(reached.values()) < cut
         if not behind and before == self._watcher.revision:
@@ -145,13 +145,13 @@ class Shipper:
         cut: Stamp,
     ) -> Stamp:
         """Writes one segment, and returns the stamp at which it ends."""
-        copier = Copier(self._parts, self._watcher, writer.blobs, self._pace)
+        copier = Copier(self._dr, self._watcher, writer.blobs, self._pace)
         images, reached = await self._hold.changes(shards, since, cut, SEGMENT_BYTES)
         changes: list[SavedChange] = []
-        due = self._parts.deadline(SEGMENT_SECONDS)
+        due = self._dr.deadline(SEGMENT_SECONDS)
         while batch := [one for one in images[len(changes) : len(changes) + COPIED_AT_ONCE] if one.stamp <= reached]:
             changes += await copier.saved(batch)
-            if self._parts.clock.monotonic() >= due and len(changes) < len(images):
+            if self._dr.clock.monotonic() >= due and len(changes) < len(images):
                 reached = changes[-1].stamp
         if loss := loss_among(one.after for one in changes if one.after):
             # This raises if a later leader has shipped them, after which the keys of deleted buckets go.
@@ -159,7 +159,7 @@ class Shipper:
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, changes, partial(repo_lock.announce, self._parts, self._policy.repo, visit))
+        await writer.ship(segment, changes, partial(repo_lock.announce, self._dr, self._policy.repo, visit))
         if loss:
-            await update_cursor(self._parts, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
+            await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

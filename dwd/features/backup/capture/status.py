@@ -57,32 +57,32 @@ class Status:
     """Why the target kept the last run from going on."""
 
 
-async def status_of(parts: DrContext, name: str, policy: Policy) -> Status:
+async def status_of(dr: DrContext, name: str, policy: Policy) -> Status:
     """Raises what asking control raises. A shard that does not answer is an alarm."""
-    track, schedule = await policy_cursors(parts).find(name), await schedules(parts).find(schedule_name(name))
-    jobs = await parts.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=parts.deadline())
+    track, schedule = await policy_cursors(dr).find(name), await schedules(dr).find(schedule_name(name))
+    jobs = await dr.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=dr.deadline())
     status = Status(
         name=name,
         policy=policy,
-        track=track.value if track and is_current(parts, policy, track.value.source) else PolicyCursor(),
+        track=track.value if track and is_current(dr, policy, track.value.source) else PolicyCursor(),
         schedule=schedule.value if schedule else None,
         job=next(iter(runs_of(jobs.jobs, name)), None),
         blocked=track.value.blocked if track else "",
     )
-    status = await _measured(parts, status)
-    own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_alarms(status, parts.clock.unix_ms())))
+    status = await _measured(dr, status)
+    own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_alarms(status, dr.clock.unix_ms())))
     return replace(status, alarms=tuple(own))
 
 
-async def _measured(parts: DrContext, status: Status) -> Status:
-    track, now = status.track, parts.clock.unix_ms()
+async def _measured(dr: DrContext, status: Status) -> Status:
+    track, now = status.track, dr.clock.unix_ms()
     if track.last is None:
         return status
     try:
-        hold, rows = await hold_of(parts, track)
+        hold, rows = await hold_of(dr, track)
     except DwError as error:
         hold, rows, status = None, {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
-    if is_recovered_since_base(parts, track):
+    if is_recovered_since_base(dr, track):
         alarm = (
             "a lost quorum was recovered, so its backups may differ from the cluster;"
             f" restore what is missing, then run `dwctl backup run {status.name} --full`"
@@ -130,17 +130,17 @@ class BackupWatch:
     name = "backup.watch"
     idle_seconds = 10.0
 
-    def __init__(self, parts: DrContext) -> None:
+    def __init__(self, dr: DrContext) -> None:
         self.found: list[Status] = []
-        self._parts = parts
+        self._dr = dr
         self._digests: dict[Scope, tuple[ScopeWatcher, bytes]] = {}
         _watches.add(self)
 
     async def work(self) -> Progress:
-        parts, found = self._parts, []
+        dr, found = self._dr, []
         try:
-            if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(POLICY_KIND):
-                found = [await status_of(parts, kept.name, kept.value) async for kept in policies(parts).each()]
+            if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(POLICY_KIND):
+                found = [await status_of(dr, kept.name, kept.value) async for kept in policies(dr).each()]
         finally:
             self.found = found
         compared = [one for one in found if one.track.control]
@@ -151,7 +151,7 @@ class BackupWatch:
 
     async def _digest_of(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
         known = self._digests.pop(scope, None)
-        watcher, digest = known or (ScopeWatcher(self._parts, scope), b"")
+        watcher, digest = known or (ScopeWatcher(self._dr, scope), b"")
         before = watcher.control
         await watcher.look()
         watcher.forget_deleted()
@@ -162,10 +162,10 @@ class BackupWatch:
         track, differs = status.track, digest != status.track.control
         if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
             return
-        if (kept := await policy_cursors(self._parts).find(status.name)) and kept.value == track:
-            dated = replace(track, control_changed_unix_ms=self._parts.clock.unix_ms() if differs else 0)
+        if (kept := await policy_cursors(self._dr).find(status.name)) and kept.value == track:
+            dated = replace(track, control_changed_unix_ms=self._dr.clock.unix_ms() if differs else 0)
             with suppress(Conflict):  # the next look compares the new track
-                await policy_cursors(self._parts).put(status.name, dated, expected=kept.revision)
+                await policy_cursors(self._dr).put(status.name, dated, expected=kept.revision)
 
 
 def _watched() -> list[tuple[Status, dict[str, str]]]:

@@ -61,15 +61,15 @@ class Cursor:
 class TreeBuilder:
     """One runner's attempt to build the tree, starting from a cursor."""
 
-    def __init__(self, parts: DrContext, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
-        self._parts, self._job, self._writer, self._pace, self._cursor = parts, job, writer, pace, cursor
-        self.hold = Hold(parts, cursor.hold, shards_of(parts, cursor.source.scope), job.fence)
+    def __init__(self, dr: DrContext, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
+        self._dr, self._job, self._writer, self._pace, self._cursor = dr, job, writer, pace, cursor
+        self.hold = Hold(dr, cursor.hold, shards_of(dr, cursor.source.scope), job.fence)
         self.streams = streams_of(cursor.source, self.hold.shards)
-        self._watcher = ScopeWatcher(parts, cursor.source.scope)
-        self._copier = Copier(parts, self._watcher, writer.blobs, pace)
+        self._watcher = ScopeWatcher(dr, cursor.source.scope)
+        self._copier = Copier(dr, self._watcher, writer.blobs, pace)
         self._draft = writer.draft(cursor.tree)
         self._added_before = cursor.added_bytes - writer.written_bytes
-        self._due = parts.deadline(CHECKPOINT_SECONDS)
+        self._due = dr.deadline(CHECKPOINT_SECONDS)
 
     async def gather(self) -> tuple[Cursor, bytes]:
         """Returns the finished tree's cursor and the control state at its cut. Raises Conflict HISTORY_LOST."""
@@ -94,7 +94,7 @@ class TreeBuilder:
 
     async def _scan(self, bucket: str) -> None:
         first = VersionName(bucket=bucket, key="", version=0)
-        for shard in self._parts.meta.holders(bucket):
+        for shard in self._dr.meta.holders(bucket):
             more = True
             while more and (after := max(self._cursor.scanned or first, first)).bucket == bucket:
                 query = ScanVersions(
@@ -104,7 +104,7 @@ class TreeBuilder:
                     after_version=after.version,
                     limit=ROWS_A_GENTLE_PAGE if self._pace.gentle else ROWS_A_PAGE,
                 )
-                page = await self._parts.meta.read_group(shard, query, deadline=self._parts.deadline())
+                page = await self._dr.meta.read_group(shard, query, deadline=self._dr.deadline())
                 found, more = await self._copier.saved(page.images), page.more
                 if found:
                     await self._draft.add([one.after for one in found if one.after])
@@ -159,7 +159,7 @@ class TreeBuilder:
     async def _advance(self, cursor: Cursor, rows: int) -> None:
         self._cursor = replace(cursor, rows=cursor.rows + rows)
         await self._job.report(done=self._cursor.rows)
-        if self._parts.clock.monotonic() >= self._due:
+        if self._dr.clock.monotonic() >= self._due:
             await self._checkpoint()
 
     async def _checkpoint(self) -> None:
@@ -167,4 +167,4 @@ class TreeBuilder:
         tree = await self._draft.save()
         self._cursor = replace(self._cursor, tree=tree, added_bytes=self._added_before + self._writer.written_bytes)
         await self._job.report(cursor=to_json(self._cursor), flush=True)
-        self._due = self._parts.deadline(CHECKPOINT_SECONDS * (30 if self._cursor.cut else 1))
+        self._due = self._dr.deadline(CHECKPOINT_SECONDS * (30 if self._cursor.cut else 1))

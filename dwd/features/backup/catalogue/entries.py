@@ -104,39 +104,39 @@ class VerifyResult:
     findings: tuple[str, ...] = ()
 
 
-def repos(parts: DrContext) -> Records[Repo]:
+def repos(dr: DrContext) -> Records[Repo]:
     """Returns the repositories, by name."""
-    return parts.records(REPO_KIND, Repo)
+    return dr.records(REPO_KIND, Repo)
 
 
-def policies(parts: DrContext) -> Records[Policy]:
+def policies(dr: DrContext) -> Records[Policy]:
     """Returns the policies, by name."""
-    return parts.records(POLICY_KIND, Policy)
+    return dr.records(POLICY_KIND, Policy)
 
 
-def runs(parts: DrContext, repo: str) -> Records[Run]:
+def runs(dr: DrContext, repo: str) -> Records[Run]:
     """Returns the runs into a repository, named `numbered(run.backup)`. A prune trims them."""
-    return parts.records(f"backup.run/{repo}", Run)
+    return dr.records(f"backup.run/{repo}", Run)
 
 
-async def written(parts: DrContext, repo: str) -> dict[int, str]:
+async def written(dr: DrContext, repo: str) -> dict[int, str]:
     """Returns the digests of the manifests that this cluster wrote and has not pruned, by their numbers."""
-    return {kept.value.backup: kept.value.digest.hex() async for kept in runs(parts, repo).each()}
+    return {kept.value.backup: kept.value.digest.hex() async for kept in runs(dr, repo).each()}
 
 
-def gaps(parts: DrContext, repo: str) -> Records[Gap]:
+def gaps(dr: DrContext, repo: str) -> Records[Gap]:
     """Returns the gaps of a repository, named "POLICY/" and `numbered(gap.since)`. A prune trims them."""
-    return parts.records(f"backup.gap/{repo}", Gap)
+    return dr.records(f"backup.gap/{repo}", Gap)
 
 
-def verify_results(parts: DrContext, repo: str) -> Records[VerifyResult]:
+def verify_results(dr: DrContext, repo: str) -> Records[VerifyResult]:
     """Returns the last verdicts on a repository, by depth, and that of its last prune."""
-    return parts.records(f"backup.verdict/{repo}", VerifyResult)
+    return dr.records(f"backup.verdict/{repo}", VerifyResult)
 
 
-def target_locks(parts: DrContext, repo: str) -> Records[TargetLock]:
+def target_locks(dr: DrContext, repo: str) -> Records[TargetLock]:
     """Returns the legal holds that this cluster has passed on, by the numbers of their backups."""
-    return parts.records(f"backup.locked/{repo}", TargetLock)
+    return dr.records(f"backup.locked/{repo}", TargetLock)
 
 
 def prune_schedule(repo: str) -> str:

@@ -18,9 +18,9 @@ from dwd.meta.records import Kept
 _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]{1,255})(?P<prefix>/.{0,700})?")
 
 
-async def require_repo(parts: DrContext, name: str, *, writable: bool = False) -> Kept[Repo]:
+async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> Kept[Repo]:
     """Returns the record of a repository. Raises NotFound, and Conflict backup.read_only."""
-    kept = await repos(parts).find(name)
+    kept = await repos(dr).find(name)
     if kept is None:
         hint = "`dwctl backup repo list` shows them"
         raise NotFound("backup.no_such_repo", f"there is no repository {name[:64]!r}", hint=hint)
@@ -30,35 +30,33 @@ async def require_repo(parts: DrContext, name: str, *, writable: bool = False) -
     return kept
 
 
-async def open_named(parts: DrContext, name: str, *, writable: bool = False) -> Repository:
+async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
     """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
-    kept = await require_repo(parts, name, writable=writable)
-    target = await target_at(parts, kept.value.location)
-    repository = await open_repository(target, repos(parts).secret(kept), scratch=parts.scratch)
+    kept = await require_repo(dr, name, writable=writable)
+    target = await target_at(dr, kept.value.location)
+    repository = await open_repository(target, repos(dr).secret(kept), scratch=dr.scratch)
     if writable:
-        await repository.check_owner(parts.cluster)
+        await repository.check_owner(dr.cluster)
     return repository
 
 
-async def target_at(parts: DrContext, location: str) -> Target:
+async def target_at(dr: DrContext, location: str) -> Target:
     """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
     found = _LOCATION.fullmatch(location)
     if found is None or not location.isprintable():
         hint = "write an absolute directory, or REMOTE:bucket/prefix with a remote of `dwctl remote list`"
         raise InvalidArgument("repository.bad_location", "this is no location of a repository", hint=hint)
     if found["remote"]:
-        return S3Target(await parts.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
+        return S3Target(await dr.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
     return DirectoryTarget(Path(location))
 
 
-async def lacks_directory(parts: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
-    """Returns whether a job needs a repository in a directory that this node has not mounted. Raises DwError."""
-    if not kind.startswith("backup."):
-        return False
+async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
+    """Returns whether a backup job needs a repository in a directory that this node has not mounted. Raises DwError."""
     name = arguments.get("repo", "")
-    if not name and "policy" in arguments and (policy := await policies(parts).find(arguments["policy"])):
+    if not name and "policy" in arguments and (policy := await policies(dr).find(arguments["policy"])):
         name = policy.value.repo
-    if not name or not (location := (await require_repo(parts, name)).value.location).startswith("/"):
+    if not name or not (location := (await require_repo(dr, name)).value.location).startswith("/"):
         return False
     try:
         await read_config(DirectoryTarget(Path(location)))

@@ -12,11 +12,11 @@ from dwd.features.backup.repository.end_markers import marked_ends
 from dwd.features.backup.repository.reader import Reader
 
 
-async def lost_ends(parts: DrContext, repo: str, reader: Reader) -> list[str]:
+async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
     """Returns a sentence for each policy whose newest backups or segments are gone."""
     repository, said = reader.repository, list[str]()
-    marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(parts, repo)
-    cuts = {kept.value.policy: kept.value.cut async for kept in runs(parts, repo).each()}
+    marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(dr, repo)
+    cuts = {kept.value.policy: kept.value.cut async for kept in runs(dr, repo).each()}
     for policy, last in {one.policy: one for one in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
         first_hold = last.hold + await is_ended(repository, last)  # an archive that was pruned is no loss

@@ -80,29 +80,29 @@ class RepoLease:
     pending: PendingSegment | None = None
 
 
-def repo_locks(parts: DrContext) -> Records[RepoLock]:
+def repo_locks(dr: DrContext) -> Records[RepoLock]:
     """Returns the locks, keyed by repository name."""
-    return parts.records("backup.gate", RepoLock)
+    return dr.records("backup.gate", RepoLock)
 
 
-async def claims(parts: DrContext, repo: str) -> RepoLock:
+async def claims(dr: DrContext, repo: str) -> RepoLock:
     """Returns the claims that are still valid."""
-    kept = await repo_locks(parts).find(repo)
-    return _living(parts, kept.value, await _over(parts, kept.value)) if kept else RepoLock()
+    kept = await repo_locks(dr).find(repo)
+    return _living(dr, kept.value, await _over(dr, kept.value)) if kept else RepoLock()
 
 
-def evicted_ends(parts: DrContext, repo: str) -> Records[ArchiveEnd]:
+def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
     """Returns the end of each policy's newest archive, for those that did not fit into the lock's record."""
-    return parts.records(f"backup.archive_end/{repo}", ArchiveEnd)
+    return dr.records(f"backup.archive_end/{repo}", ArchiveEnd)
 
 
-async def archive_stamps(parts: DrContext, repo: str) -> dict[str, int]:
+async def archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
     """Returns the stamps that archives are known to have reached, by their folders."""
-    shipped, ends = (await claims(parts, repo)).shipped, evicted_ends(parts, repo).each()
+    shipped, ends = (await claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
     return _highest(shipped, {hold_folder(kept.name, kept.value.hold): kept.value.stamp async for kept in ends})
 
 
-async def enter(parts: DrContext, repo: str, job: RunningJob) -> None:
+async def enter(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Claims a repository until the job ends. Raises Busy during an exclusive lock, so the step is retried."""
 
     def entered(gate: RepoLock) -> RepoLock:
@@ -110,22 +110,22 @@ async def enter(parts: DrContext, repo: str, job: RunningJob) -> None:
         waiting = {other: files for other, files in gate.waiting.items() if other != job.id}
         return replace(gate, jobs=tuple(sorted({*gate.jobs, job.id})), waiting=waiting)
 
-    if job.id not in (await claims(parts, repo)).jobs:
-        await _change(parts, repo, entered, fence=job.fence)
+    if job.id not in (await claims(dr, repo)).jobs:
+        await _change(dr, repo, entered, fence=job.fence)
 
 
-async def leave(parts: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
+async def leave(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
     """Gives up a claim until the job enters again. A prune spares the `files`, and all that a tree among them names."""
 
     def left(gate: RepoLock) -> RepoLock:
         others = tuple(other for other in gate.jobs if other != job.id)
         return replace(gate, jobs=others, waiting={**gate.waiting, job.id: files})
 
-    await _change(parts, repo, left, fence=job.fence)
+    await _change(dr, repo, left, fence=job.fence)
 
 
 @asynccontextmanager
-async def repo_lease(parts: DrContext, repo: str, visitor: str) -> AsyncIterator[RepoLease]:
+async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[RepoLease]:
     """Claims a repository for one piece of work, and renews the lease meanwhile.
 
     Raises Busy during an exclusive lock, and on exit if the lease expired and such a lock was taken meanwhile. The work
@@ -134,7 +134,7 @@ async def repo_lease(parts: DrContext, repo: str, visitor: str) -> AsyncIterator
 
     def came(gate: RepoLock) -> RepoLock:
         _require_open(gate, repo)
-        return replace(gate, visitors={**gate.visitors, visitor: parts.clock.unix_ms() + VISIT_MS})
+        return replace(gate, visitors={**gate.visitors, visitor: dr.clock.unix_ms() + VISIT_MS})
 
     def went(gate: RepoLock) -> RepoLock:
         path = stay.pending.path if stay.pending else ""
@@ -149,22 +149,22 @@ async def repo_lease(parts: DrContext, repo: str, visitor: str) -> AsyncIterator
         highest = _highest(gate.shipped, stay.shipped)
         return replace(went(gate), shipped={folder: at for folder, at in highest.items() if evicted.get(folder) != at})
 
-    entered = await _change(parts, repo, came)
+    entered = await _change(dr, repo, came)
     stay = RepoLease(entered.generation, visitor)
-    renewing = parts.objects.tasks.spawn(_renew(parts, repo, visitor), name="backup.visit")
+    renewing = dr.objects.tasks.spawn(_renew(dr, repo, visitor), name="backup.visit")
     try:
         try:
             yield stay
-            evicted = await _evict(parts, repo, entered.shipped, stay.shipped)
+            evicted = await _evict(dr, repo, entered.shipped, stay.shipped)
         finally:
             _ = renewing.cancel()
     except Exception:
-        await _change(parts, repo, went)
+        await _change(dr, repo, went)
         raise
-    _require_unpruned(await _change(parts, repo, finished), repo, stay)
+    _require_unpruned(await _change(dr, repo, finished), repo, stay)
 
 
-async def announce(parts: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
+async def announce(dr: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
     """Protects the next segment's files from prunes. Raises Busy if an exclusive lock was taken during the lease."""
     new = PendingSegment(visitor=stay.visitor, path=path, files=files)
 
@@ -172,17 +172,17 @@ async def announce(parts: DrContext, repo: str, stay: RepoLease, path: str, file
         _require_unpruned(gate, repo, stay)
         return replace(gate, pending=(*_without(gate, [stay.pending, new]).pending, new)[-PENDING_MAX:])
 
-    await _change(parts, repo, announced)
+    await _change(dr, repo, announced)
     stay.pending = new
 
 
-async def forget_pending(parts: DrContext, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
+async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
     """Drops announcements of segments that no backup would need."""
     if segments:
-        await _change(parts, repo, lambda gate: _without(gate, segments), fence=job.fence)
+        await _change(dr, repo, lambda gate: _without(gate, segments), fence=job.fence)
 
 
-async def close(parts: DrContext, repo: str, job: RunningJob) -> None:
+async def close(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Takes the exclusive lock until `reopen` or the job's end. Raises Busy while other jobs use the repository."""
 
     def barred(gate: RepoLock) -> RepoLock:
@@ -190,14 +190,14 @@ async def close(parts: DrContext, repo: str, job: RunningJob) -> None:
             raise Busy("backup.repo_in_use", f"job {job_name(others[0])} uses repository {repo}", hint="let it end")
         return replace(gate, closed_by=job.id, generation=gate.generation + (not gate.visitors))
 
-    while (await _change(parts, repo, barred, fence=job.fence)).visitors:
+    while (await _change(dr, repo, barred, fence=job.fence)).visitors:
         await job.report(blocker="the archiver finishes a shipment")
         await job.wait(0.5)
 
 
-async def reopen(parts: DrContext, repo: str, job: RunningJob) -> bool:
+async def reopen(dr: DrContext, repo: str, job: RunningJob) -> bool:
     """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `close`."""
-    kept = await repo_locks(parts).find(repo)
+    kept = await repo_locks(dr).find(repo)
     if kept is None or kept.value.closed_by != job.id:
         return False
     held = False
@@ -207,11 +207,11 @@ async def reopen(parts: DrContext, repo: str, job: RunningJob) -> bool:
         held = gate.closed_by == job.id
         return replace(gate, closed_by=None) if held else gate
 
-    await _change(parts, repo, opened, fence=job.fence)
+    await _change(dr, repo, opened, fence=job.fence)
     return held
 
 
-async def defer_withdrawal(parts: DrContext, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
+async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
     """Records what the holder of the exclusive lock still has to write. Raises Busy if it has lost the lock."""
 
     def noted(gate: RepoLock) -> RepoLock:
@@ -219,19 +219,19 @@ async def defer_withdrawal(parts: DrContext, repo: str, job: RunningJob, owed: W
             raise Busy("backup.repo_in_use", f"others used repository {repo} meanwhile", hint="try again")
         return replace(gate, owed=owed)
 
-    await _change(parts, repo, noted, fence=job.fence)
+    await _change(dr, repo, noted, fence=job.fence)
 
 
-async def clear_withdrawal(parts: DrContext, repo: str, generation: int) -> None:
+async def clear_withdrawal(dr: DrContext, repo: str, generation: int) -> None:
     """Clears the deferred withdrawal of that generation."""
-    await _change(parts, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
+    await _change(dr, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
 
 
 def _highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
     return dict(sorted([*some.items(), *others.items()]))
 
 
-async def _evict(parts: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
+async def _evict(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
     """Returns the stamps to drop from the lock. That of a policy's newest archive gets a record: no manifest has it."""
     highest = _highest(known, added)
     newest = set({folder.split("/")[1]: folder for folder in highest}.values())
@@ -239,46 +239,44 @@ async def _evict(parts: DrContext, repo: str, known: Mapping[str, int], added: M
     evicted = dict(ranked[:-ARCHIVES_MAX])
     for folder in sorted(evicted.keys() & newest):
         policy = folder.split("/")[1]
-        await evicted_ends(parts, repo).put(policy, archive_ends(evicted, policy)[-1])
+        await evicted_ends(dr, repo).put(policy, archive_ends(evicted, policy)[-1])
     return evicted
 
 
-async def _renew(parts: DrContext, repo: str, visitor: str) -> None:
+async def _renew(dr: DrContext, repo: str, visitor: str) -> None:
     def renewed(gate: RepoLock) -> RepoLock:
-        longer = {visitor: parts.clock.unix_ms() + VISIT_MS} if visitor in gate.visitors else {}
+        longer = {visitor: dr.clock.unix_ms() + VISIT_MS} if visitor in gate.visitors else {}
         return replace(gate, visitors={**gate.visitors, **longer})
 
     while True:
         await asyncio.sleep(RENEW_SECONDS)
         with suppress(DwError):  # releasing the lease shows whether the claim was lost
-            if visitor not in (await _change(parts, repo, renewed)).visitors:
+            if visitor not in (await _change(dr, repo, renewed)).visitors:
                 return
 
 
 async def _change(
-    parts: DrContext, repo: str, change: Callable[[RepoLock], RepoLock], *, fence: Fence | None = None
+    dr: DrContext, repo: str, change: Callable[[RepoLock], RepoLock], *, fence: Fence | None = None
 ) -> RepoLock:
-    kept = await repo_locks(parts).find(repo)
-    over = await _over(parts, kept.value) if kept else set()
-    return await repo_locks(parts).update(
-        repo, lambda old: change(_living(parts, old or RepoLock(), over)), fence=fence
-    )
+    kept = await repo_locks(dr).find(repo)
+    over = await _over(dr, kept.value) if kept else set()
+    return await repo_locks(dr).update(repo, lambda old: change(_living(dr, old or RepoLock(), over)), fence=fence)
 
 
-async def _over(parts: DrContext, gate: RepoLock) -> set[JobId]:
+async def _over(dr: DrContext, gate: RepoLock) -> set[JobId]:
     """Returns the lock's ended jobs and any paused prune. The local replica may be too stale to tell."""
     named = (*gate.jobs, *gate.waiting, *([gate.closed_by] if gate.closed_by else []))
-    rows = {job: (await parts.meta.read(GetJob(job=job), deadline=parts.deadline())).job for job in named}
+    rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}
     paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == gate.closed_by}
     return paused | {job for job, row in rows.items() if row is None or row.over}
 
 
-def _living(parts: DrContext, gate: RepoLock, over: set[JobId]) -> RepoLock:
+def _living(dr: DrContext, gate: RepoLock, over: set[JobId]) -> RepoLock:
     return replace(
         gate,
         jobs=tuple(job for job in gate.jobs if job not in over),
         waiting={job: files for job, files in gate.waiting.items() if job not in over},
-        visitors={name: until for name, until in gate.visitors.items() if until > parts.clock.unix_ms()},
+        visitors={name: until for name, until in gate.visitors.items() if until > dr.clock.unix_ms()},
         closed_by=None if gate.closed_by in over else gate.closed_by,
     )
 

@@ -33,15 +33,15 @@ async def withdraw(repository: Repository, what: Withdrawal, tick: Callable[[], 
             await repository.condemn(pack)
 
 
-async def settle(parts: DrContext, repo: str, repository: Repository) -> None:
+async def settle(dr: DrContext, repo: str, repository: Repository) -> None:
     """Writes what an interrupted prune still owes. The caller has a claim. Raises what the target raises."""
-    kept = await repo_lock.repo_locks(parts).find(repo)
+    kept = await repo_lock.repo_locks(dr).find(repo)
     if kept is not None and (owed := kept.value.owed) is not None:
-        await repository.check_owner(parts.cluster)
+        await repository.check_owner(dr.cluster)
         await withdraw(repository, owed)
         with suppress(Conflict):  # another writer has just made the next generation
-            await repository.rename_from_now(parts.cluster)
-        await repo_lock.clear_withdrawal(parts, repo, kept.value.generation)
+            await repository.rename_from_now(dr.cluster)
+        await repo_lock.clear_withdrawal(dr, repo, kept.value.generation)
 
 
 async def _replace_by_stub(repository: Repository, number: int) -> None:

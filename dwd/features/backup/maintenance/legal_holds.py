@@ -32,7 +32,7 @@ async def legal_hold(repository: Repository, manifest: Manifest) -> str:
         return "the reason cannot be read"
 
 
-async def set_legal_hold(parts: DrContext, repo: str, backup: str, reason: str | None) -> JobId | None:
+async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | None) -> JobId | None:
     """Holds a backup, or releases it where `reason` is None. A backup that is held keeps its first reason.
 
     Returns the job that tells the target, if that has object lock.
@@ -40,27 +40,27 @@ async def set_legal_hold(parts: DrContext, repo: str, backup: str, reason: str |
     """
     if reason is not None:
         reason = kept_remark(reason, "backup.reason", required=True)
-    repository = await open_named(parts, repo, writable=True)
-    async with repo_lock.repo_lease(parts, repo, f"hold {secrets.token_hex(8)}"):
+    repository = await open_named(dr, repo, writable=True)
+    async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:  # its manifest may be lost
             numbers = [one for one in await numbers_in(repository, "holds/") if backup == f"b{one}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
             await repository.target.delete(numbered("holds", number := numbers[0]))
         else:
-            await settle(parts, repo, repository)
+            await settle(dr, repo, repository)
             number = (await Reader(repository).manifest(backup)).number
             await repository.store(numbered("holds", number), reason.encode())
-    return await _start(parts, repo, number, held=reason is not None) if await has_object_lock(repository) else None
+    return await _start(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
 
 
-async def catch_up_locks(parts: DrContext, repo: str, repository: Repository) -> None:
+async def catch_up_locks(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts the jobs for holds and releases that the target has not confirmed in full."""
     held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
-    confirmed = {int(kept.name) async for kept in target_locks(parts, repo).each()}
+    confirmed = {int(kept.name) async for kept in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):
-            await _start(parts, repo, number, held=number in held)
+            await _start(dr, repo, number, held=number in held)
 
 
 async def has_object_lock(repository: Repository) -> bool:
@@ -75,9 +75,7 @@ async def numbers_in(repository: Repository, folder: str) -> set[int]:
     return {number_in(file.path) async for file in repository.target.files(folder)} - {0}
 
 
-async def _start(parts: DrContext, repo: str, number: int, *, held: bool) -> JobId:
+async def _start(dr: DrContext, repo: str, number: int, *, held: bool) -> JobId:
     arguments = {"repo": repo, "backup": f"b{number}", "after": "hold" if held else "release"}
-    job, _ = await parts.jobs.start(
-        LOCK_KIND, arguments, agreed="", force=False, asked_by="legal hold", deadline=parts.deadline()
-    )
+    job, _ = await dr.jobs.start(LOCK_KIND, arguments, asked_by="legal hold", deadline=dr.deadline())
     return job

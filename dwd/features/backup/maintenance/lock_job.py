@@ -33,8 +33,8 @@ class LockKind:
 
     name = LOCK_KIND
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         backup = arguments.get("backup", "")
@@ -45,28 +45,28 @@ class LockKind:
             or arguments["after"] not in {"hold", "release"}
         ):
             raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, backup=b17 and after=hold|release")
-        await require_repo(self._parts, arguments["repo"], writable=True)
+        await require_repo(self._dr, arguments["repo"], writable=True)
         return JobPlan(steps=("lock",), lines=(f"Pass the legal hold of {backup} on to the target.",), unit="files")
 
     async def run(self, job: RunningJob) -> None:
-        parts, name, number = self._parts, job.arguments["repo"], int(job.arguments["backup"][1:])
-        for row in parts.meta.view.live_jobs():
+        dr, name, number = self._dr, job.arguments["repo"], int(job.arguments["backup"][1:])
+        for row in dr.meta.view.live_jobs():
             if row.kind == self.name and row.job < job.id and JobArgument(name="repo", value=name) in row.arguments:
                 raise Busy("backup.locking", f"job {job_name(row.job)} changes locks there", hint="let it end")
-        await repo_lock.enter(parts, name, job)
-        repository, done = await open_named(parts, name, writable=True), None
+        await repo_lock.enter(dr, name, job)
+        repository, done = await open_named(dr, name, writable=True), None
         while (held := await repository.target.exists(numbered("holds", number))) != done:
-            await target_locks(parts, name).remove(str(number), fence=job.fence)
+            await target_locks(dr, name).remove(str(number), fence=job.fence)
             if not held:
                 await _release(job, repository, number)
             elif await has_object_lock(repository):
-                await target_locks(parts, name).put(str(number), await _hold(job, repository, number), fence=job.fence)
+                await target_locks(dr, name).put(str(number), await _hold(job, repository, number), fence=job.fence)
             done = held
 
     async def verify(self, job: RunningJob) -> None:
         """Says the result. The target has confirmed each file already."""
         number = int(job.arguments["backup"][1:])
-        kept = await target_locks(self._parts, job.arguments["repo"]).find(str(number))
+        kept = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
         job.conclude(f"The target holds {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}.")
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -64,16 +64,16 @@ class PruneKind:
 
     name = PRUNE_KIND
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments.keys() - {"forget"} != {"repo"} or not _BACKUPS.fullmatch(arguments.get("forget", "")):
             raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, and perhaps forget=b3,b4")
-        parts, name = self._parts, arguments["repo"]
-        repository = await open_named(parts, name, writable=True)
-        chain = await read_chain(repository, stubs=False, newest=max(await written(parts, name), default=0))
-        pruning, lines = await choose(parts, name, repository, chain, _forgotten(arguments))
+        dr, name = self._dr, arguments["repo"]
+        repository = await open_named(dr, name, writable=True)
+        chain = await read_chain(repository, stubs=False, newest=max(await written(dr, name), default=0))
+        pruning, lines = await choose(dr, name, repository, chain, _forgotten(arguments))
         return JobPlan(
             steps=("prune",),
             lines=tuple(lines),
@@ -84,10 +84,10 @@ class PruneKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        parts, name = self._parts, job.arguments["repo"]
-        started = parts.clock.unix_ms()
-        await repo_lock.reopen(parts, name, job)
-        repository = await open_named(parts, name, writable=True)
+        dr, name = self._dr, job.arguments["repo"]
+        started = dr.clock.unix_ms()
+        await repo_lock.reopen(dr, name, job)
+        repository = await open_named(dr, name, writable=True)
         scan = RepoScan(repository, job.report)
         await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
         await scan.list_archive()
@@ -96,90 +96,90 @@ class PruneKind:
             pruning = await self._mark(job, repository, scan)
             await scan.take_stock()
             await scan.note_condemned()
-            claims = await repo_lock.claims(parts, name)
+            claims = await repo_lock.claims(dr, name)
             pending = {one for one in claims.pending if scan.would_need(one.path)}
             unfinished = (*claims.waiting.values(), *(one.files for one in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_sound(scan, pruning)
             await _require_held_readable(repository)
             await self._withdraw(job, repository, scan, pruning)
-            await repo_lock.forget_pending(parts, name, job, set(claims.pending) - pending)
+            await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
-            await repo_lock.reopen(parts, name, job)
+            await repo_lock.reopen(dr, name, job)
             if not error.retryable:
                 await self._record(job, started, Outcome.FAILED, error.message)
             raise
-        if not await repo_lock.reopen(parts, name, job):
+        if not await repo_lock.reopen(dr, name, job):
             raise Busy("backup.repo_in_use", f"others used repository {name} meanwhile", hint="try again")
         said = await _sweep(job, repository, scan)
         await sweep_markers(repository)
         await repository.keep_reserve()
         _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
         await self._record(job, started, Outcome.SUCCESSFUL, said)
-        await catch_up_locks(parts, name, repository)
+        await catch_up_locks(dr, name, repository)
         job.conclude(said)
 
     async def verify(self, job: RunningJob) -> None:
         """Checks that all that is left is whole, and drops the records of what is gone."""
-        parts, name = self._parts, job.arguments["repo"]
-        await repo_lock.enter(parts, name, job)
-        repository = await open_named(parts, name)
+        dr, name = self._dr, job.arguments["repo"]
+        await repo_lock.enter(dr, name, job)
+        repository = await open_named(dr, name)
         scan = RepoScan(repository, job.report)
-        chain = await scan.take(await written(parts, name), await repo_lock.archive_stamps(parts, name))
+        chain = await scan.take(await written(dr, name), await repo_lock.archive_stamps(dr, name))
         _require_sound(scan, from_json(PrunePlan, job.plan.details))
-        async for run in runs(parts, name).each():
+        async for run in runs(dr, name).each():
             if run.value.backup < chain.newest and await repository.target.exists(numbered("stubs", run.value.backup)):
-                await runs(parts, name).remove(run.name, fence=job.fence)
+                await runs(dr, name).remove(run.name, fence=job.fence)
         oldest = {one.policy: one.cut for one in reversed(chain.manifests)}
-        async for gap in gaps(parts, name).each():
+        async for gap in gaps(dr, name).each():
             if gap.value.since < oldest.get(gap.value.policy, 0):
-                await gaps(parts, name).remove(gap.name, fence=job.fence)
+                await gaps(dr, name).remove(gap.name, fence=job.fence)
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves what it has withdrawn to the next prune. Its claim ends with it."""
 
     async def _unread(self, name: str, chain: Chain) -> tuple[str, ...]:
         """Says so if damage inside the packs that stay would not be known."""
-        kept = await verify_results(self._parts, name).find(Depth.CONTENT)
+        kept = await verify_results(self._dr, name).find(Depth.CONTENT)
         read_unix_ms = kept.value.started_unix_ms if kept and kept.value.outcome is Outcome.SUCCESSFUL else 0
         if all(stamp_ms(one.cut) <= read_unix_ms for one in chain.manifests):
             return ()
         return (f"not all that stays was read back yet; `dwctl backup verify {name} --depth content` does that",)
 
     async def _record(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
-        now = self._parts.clock.unix_ms()
+        now = self._dr.clock.unix_ms()
         verdict = VerifyResult(
             outcome=outcome, job=job.id, started_unix_ms=started_unix_ms, ended_unix_ms=now, summary=summary
         )
-        await verify_results(self._parts, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
+        await verify_results(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
 
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
         """Marks what stays. A legal hold or a longer retention that came after the plan counts."""
-        parts, name = self._parts, job.arguments["repo"]
-        chain = await scan.chain(await written(parts, name))
-        now, _ = await choose(parts, name, repository, chain, _forgotten(job.arguments))
-        pruning, claims = now.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(parts, name)
+        dr, name = self._dr, job.arguments["repo"]
+        chain = await scan.chain(await written(dr, name))
+        now, _ = await choose(dr, name, repository, chain, _forgotten(job.arguments))
+        pruning, claims = now.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
         if owed := claims.owed:
             remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
             pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
         staying = [one for one in chain.manifests if one.number not in pruning.remove]
-        await scan.mark(staying, await repo_lock.archive_stamps(parts, name), pruning.end)
+        await scan.mark(staying, await repo_lock.archive_stamps(dr, name), pruning.end)
         return pruning
 
     async def _close(self, job: RunningJob) -> None:
         while True:
             try:
-                return await repo_lock.close(self._parts, job.arguments["repo"], job)
+                return await repo_lock.close(self._dr, job.arguments["repo"], job)
             except Busy as error:
                 await job.report(blocker=error.message)
             await job.wait(WAIT_SECONDS)
 
     async def _withdraw(self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan) -> None:
         """Deletes first if not even the reserve makes room for the files that withdraw."""
-        parts, name = self._parts, job.arguments["repo"]
-        await repository.check_owner(parts.cluster)
+        dr, name = self._dr, job.arguments["repo"]
+        await repository.check_owner(dr.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)
-        if (owed := (await repo_lock.claims(parts, name)).owed) is None:
+        if (owed := (await repo_lock.claims(dr, name)).owed) is None:
             try:
                 return await self._write(job, repository, scan, what)
             except NoSpace as error:
@@ -187,12 +187,12 @@ class PruneKind:
                     raise
         await repository.release_reserve()
         if not await _try_to_withdraw(job, repository, what):
-            await repo_lock.defer_withdrawal(parts, name, job, replace(what, packs=owed.packs if owed else ()))
+            await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=owed.packs if owed else ()))
             await _withdraw_by_deleting(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(scan.spare()):
             if swept := [file.path for file in files if _is_swept(file.path)]:
-                await repo_lock.defer_withdrawal(parts, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
+                await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
                 await _delete(job, repository, swept)
         try:
             await self._write(job, repository, scan, what, deleted=True)
@@ -201,7 +201,7 @@ class PruneKind:
                 raise
             message = f"the target is still full, and no other file may go: {error.message}"
             raise DwError("backup.target_full", message, hint="enlarge it, or keep fewer backups") from error
-        return await repo_lock.defer_withdrawal(parts, name, job, None)
+        return await repo_lock.defer_withdrawal(dr, name, job, None)
 
     async def _write(
         self, job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal, *, deleted: bool = False
@@ -219,7 +219,7 @@ class PruneKind:
             doomed |= bool(swept)
             await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
         if doomed:
-            await repository.rename_from_now(self._parts.cluster)
+            await repository.rename_from_now(self._dr.cluster)
 
 
 async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:

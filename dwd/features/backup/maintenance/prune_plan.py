@@ -39,14 +39,14 @@ class PrunePlan:
 
 
 async def choose(
-    parts: DrContext, name: str, repository: Repository, chain: Chain, forget: Collection[int]
+    dr: DrContext, name: str, repository: Repository, chain: Chain, forget: Collection[int]
 ) -> tuple[PrunePlan, list[str]]:
     """Returns what goes now, and the lines of its plan. The backups of a policy that the cluster lacks all stay.
 
     `forget` names backups that go whatever the retention says. Raises NotFound, SafetyRefused for those.
     """
-    now = parts.clock.unix_ms()
-    rules = {kept.name: kept.value.retention async for kept in policies(parts).each() if kept.value.repo == name}
+    now = dr.clock.unix_ms()
+    rules = {kept.name: kept.value.retention async for kept in policies(dr).each() if kept.value.repo == name}
     pinned = {one.number: OBJECT_LOCK for one in chain.manifests if one.locked_until_unix_ms > now}
     pinned |= dict.fromkeys(
         await numbers_in(repository, "locks/") & {one.number for one in chain.manifests}, OBJECT_LOCK

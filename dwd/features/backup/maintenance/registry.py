@@ -54,47 +54,47 @@ class RepoSpec:
     take_over: bool = False
 
 
-async def add_repo(parts: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
+async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
     """Makes or attaches a repository. One that is attached already may be attached again, to take it over.
 
     Raises InvalidArgument, AlreadyExists, Busy, and what opening or creating a repository raises.
     """
     check_name(spec.name, "repository")
-    known = {kept.name: kept async for kept in repos(parts).each()}
+    known = {kept.name: kept async for kept in repos(dr).each()}
     old = known.pop(spec.name, None)
     taken = AlreadyExists("backup.repo_exists", f"there is a repository {spec.name}", hint="choose another name")
     if old is not None and not (spec.identity and spec.take_over):
         raise taken
     if len(known) >= REPOS_MAX:
         raise Busy("backup.repos", f"a cluster knows up to {REPOS_MAX} repositories", hint="remove one")
-    repository = await _reached(parts, spec, probe)
-    if old is not None and (old.value.location, repos(parts).secret(old)) != (spec.location, repository.key.secret):
+    repository = await _reached(dr, spec, probe)
+    if old is not None and (old.value.location, repos(dr).secret(old)) != (spec.location, repository.key.secret):
         raise taken
     read_only = spec.identity is not None and not spec.take_over
     for other in known.values():  # a prune under one name would not wait for a run under the other
         copy = Path(other.value.location) != Path(spec.location) and (read_only or other.value.read_only)
-        if repos(parts).secret(other) == repository.key.secret and not copy:
+        if repos(dr).secret(other) == repository.key.secret and not copy:
             raise AlreadyExists("backup.repo_exists", f"this is repository {other.name}", hint="use it, or remove it")
     if spec.take_over:
-        await repository.take_over(parts.cluster)
-    repo = Repo(location=spec.location, read_only=read_only, added_unix_ms=parts.clock.unix_ms(), added_by=spec.by)
-    await repos(parts).put(spec.name, repo, expected=old.revision if old else ABSENT, secret=repository.key.secret)
+        await repository.take_over(dr.cluster)
+    repo = Repo(location=spec.location, read_only=read_only, added_unix_ms=dr.clock.unix_ms(), added_by=spec.by)
+    await repos(dr).put(spec.name, repo, expected=old.revision if old else ABSENT, secret=repository.key.secret)
     for work, cron in DEFAULT_SCHEDULES.items():
         withheld = work == PRUNE and spec.take_over  # after a disaster, people decide when the old backups may go
-        if not (read_only or withheld) and await schedules(parts).find(schedule_name(spec.name, work)) is None:
-            await schedule_maintenance(parts, spec.name, work, cron, by=spec.by)
+        if not (read_only or withheld) and await schedules(dr).find(schedule_name(spec.name, work)) is None:
+            await schedule_maintenance(dr, spec.name, work, cron, by=spec.by)
     if spec.take_over:
-        await record_archive_ends(parts, spec.name, repository)
+        await record_archive_ends(dr, spec.name, repository)
     return repository
 
 
-async def record_archive_ends(parts: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
+async def record_archive_ends(dr: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
     """Records and returns how far the archives go behind each writer's last backups. Raises Busy during a prune.
 
     An end marker that lies further counts instead, since this cluster's own markers are about to replace it.
     """
     ends, marked = [], await marked_ends(repository)
-    async with repo_lock.repo_lease(parts, name, f"take-over@{parts.node}") as visit:
+    async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as visit:
         for last in {(one.cluster, one.policy): one for one in await Reader(repository).manifests()}.values():
             end, _ = await reach(repository, last)
             if end > last.cut:
@@ -105,40 +105,40 @@ async def record_archive_ends(parts: DrContext, name: str, repository: Repositor
     return ends
 
 
-async def remove_repo(parts: DrContext, name: str) -> None:
+async def remove_repo(dr: DrContext, name: str) -> None:
     """Forgets a repository and its history, and leaves its files. Raises NotFound, Conflict."""
-    await require_repo(parts, name)
-    claims = await repo_lock.claims(parts, name)
-    users = [f"policy {kept.name}" async for kept in policies(parts).each() if kept.value.repo == name]
+    await require_repo(dr, name)
+    claims = await repo_lock.claims(dr, name)
+    users = [f"policy {kept.name}" async for kept in policies(dr).each() if kept.value.repo == name]
     users += [f"job {job_name(job)}" for job in (*claims.jobs, claims.closed_by) if job]
     if users:
         raise Conflict("backup.repo_in_use", f"{users[0]} uses repository {name}", hint="remove or end that first")
     for work in WORKS:
-        await schedules(parts).remove(schedule_name(name, work))
+        await schedules(dr).remove(schedule_name(name, work))
     for records in (
-        runs(parts, name),
-        gaps(parts, name),
-        verify_results(parts, name),
-        target_locks(parts, name),
-        repo_lock.evicted_ends(parts, name),
+        runs(dr, name),
+        gaps(dr, name),
+        verify_results(dr, name),
+        target_locks(dr, name),
+        repo_lock.evicted_ends(dr, name),
     ):
         async for kept in records.each():
             await records.remove(kept.name)
-    await repo_lock.repo_locks(parts).remove(name)
-    await repos(parts).remove(name)
+    await repo_lock.repo_locks(dr).remove(name)
+    await repos(dr).remove(name)
 
 
-async def check_remote_unused(parts: DrContext, remote: str) -> None:
+async def check_remote_unused(dr: DrContext, remote: str) -> None:
     """Raises Conflict meta.remote_in_use if a repository lies on the remote."""
-    async for kept in repos(parts).each():
+    async for kept in repos(dr).each():
         if kept.value.location.startswith(f"{remote}:"):
             hint = f"forget it first: `dwctl backup repo remove {kept.name}`"
             raise Conflict("meta.remote_in_use", f"repository {kept.name} lies on remote {remote}", hint=hint)
 
 
-async def check_directory(parts: DrContext, location: str, file: str = "") -> None:
+async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
     """Raises InvalidArgument if a directory overlaps one of this node's own, or does not hold the file here."""
-    place, *own = await asyncio.to_thread(lambda: [one.resolve() for one in (Path(location), *parts.own_directories)])
+    place, *own = await asyncio.to_thread(lambda: [one.resolve() for one in (Path(location), *dr.own_directories)])
     for directory in own:
         if place.is_relative_to(directory) or directory.is_relative_to(place):
             message = f"{location} overlaps the node's own directory {directory}"
@@ -148,15 +148,15 @@ async def check_directory(parts: DrContext, location: str, file: str = "") -> No
         raise InvalidArgument("backup.not_shared", f"{location} is not the same directory on all nodes", hint=hint)
 
 
-async def _reached(parts: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
+async def _reached(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
     if bool(spec.identity) == bool(spec.recipients):
         raise InvalidArgument("backup.arguments", "name recipients for a new repository, or an identity for an old one")
     for recipient in (*spec.recipients, *spec.escrows):
         wrap(recipient, b"")
-    target = await target_at(parts, spec.location)
-    found = await open_repository(target, spec.identity, scratch=parts.scratch) if spec.identity else None
+    target = await target_at(dr, spec.location)
+    found = await open_repository(target, spec.identity, scratch=dr.scratch) if spec.identity else None
     if isinstance(target, DirectoryTarget):
-        await check_directory(parts, spec.location)
+        await check_directory(dr, spec.location)
         if probe and found and not spec.take_over:
             await probe(spec.location, found.config.path)
         elif probe:
@@ -168,9 +168,9 @@ async def _reached(parts: DrContext, spec: RepoSpec, probe: Probe | None) -> Rep
                 await target.delete(token)
     return found or await create_repository(
         target,
-        cluster=parts.cluster,
+        cluster=dr.cluster,
         recipients=spec.recipients,
         escrow=spec.escrows,
         lock_days=spec.lock_days,
-        scratch=parts.scratch,
+        scratch=dr.scratch,
     )

@@ -227,12 +227,12 @@ class RepoScan:
     async def _walk(self, base: Manifest, until: Stamp, promised: int) -> None:
         user, whole = f"the archive after {base.id}", True
         for start in base.positions:
-            trail = SegmentWalk(self._repository, base, start)
-            async for segments in batches(trail.segments(until)):
+            walk = SegmentWalk(self._repository, base, start)
+            async for segments in batches(walk.segments(until)):
                 await self._mark(segments, user)
-            whole &= trail.covered >= until
-            if trail.hole is not None or trail.covered < promised:
-                hole = trail.hole or missing(f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*")
+            whole &= walk.covered >= until
+            if walk.hole is not None or walk.covered < promised:
+                hole = walk.hole or missing(f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*")
                 self._note(hole, f"{hole.message} (needed by {user})")
         if whole:
             self._walked.add(base.number)

@@ -60,41 +60,39 @@ def schedule_name(repo: str, work: str) -> str:
     return prune_schedule(repo) if work == PRUNE else f"verify/{repo}/{work}"
 
 
-async def schedule_maintenance(
-    parts: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str
-) -> None:
+async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
     """Sets a schedule, or removes it where `cron` is "off". Raises InvalidArgument, and as `require_repo` does."""
     if work not in WORKS:
         raise InvalidArgument("backup.work", f"{work[:32]!r} cannot be scheduled", hint=f"say {', '.join(WORKS)}")
-    await require_repo(parts, repo, writable=work == PRUNE)
+    await require_repo(dr, repo, writable=work == PRUNE)
     name, timetable = schedule_name(repo, work), Timetable(cron=cron, zone=zone)
     if cron == "off":
-        await schedules(parts).remove(name)
+        await schedules(dr).remove(name)
         return
     kind, arguments = {
         PRUNE: (PRUNE_KIND, {"repo": repo}),
         Depth.RESTORE: ("drill.run", {"repo": repo, "scenario": "full-restore"}),
     }.get(work, ("backup.verify", {"repo": repo, "depth": work}))
-    await set_schedule(parts, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)
+    await set_schedule(dr, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)
 
 
-async def maintenance_status(parts: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
+async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
     """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
-    last = {kept.name: kept.value async for kept in verify_results(parts, repo.name).each()}
+    last = {kept.name: kept.value async for kept in verify_results(dr, repo.name).each()}
     found = []
     for work in WORKS:
-        kept, verdict, overdue = await schedules(parts).find(schedule_name(repo.name, work)), last.get(work), False
+        kept, verdict, overdue = await schedules(dr).find(schedule_name(repo.name, work)), last.get(work), False
         if kept is not None:
             timetable, added = kept.value.timetable, repo.value.added_unix_ms
             due = timetable.next_after(timetable.next_after(verdict.ended_unix_ms if verdict else added))
             if work == Depth.CONTENT:
                 due = min(due, (verdict.started_unix_ms if verdict else added) + CONTENT_MS_MAX)
-            overdue = parts.clock.unix_ms() > due
+            overdue = dr.clock.unix_ms() > due
         elif work == PRUNE:
             since = verdict.ended_unix_ms if verdict else repo.value.added_unix_ms
-            overdue = parts.clock.unix_ms() > since + UNPRUNED_MS_MAX
+            overdue = dr.clock.unix_ms() > since + UNPRUNED_MS_MAX
         if overdue and work == PRUNE:
-            rules = [one.value.retention async for one in policies(parts).each() if one.value.repo == repo.name]
+            rules = [one.value.retention async for one in policies(dr).each() if one.value.repo == repo.name]
             overdue = not all(rule.keeps_all for rule in rules)
         schedule = kept.value if kept else None
         found.append(MaintenanceStatus(repo=repo.name, work=work, schedule=schedule, verdict=verdict, overdue=overdue))

@@ -53,32 +53,32 @@ class BackupVerifyKind:
 
     name = "backup.verify"
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         if arguments.keys() - {"depth", "timeout"} != {"repo"} or _depth(arguments) not in TIMEOUTS:
             message = f"{self.name} takes repo=NAME, depth=catalogue or depth=content, and perhaps timeout=12h"
             raise InvalidArgument("backup.arguments", message, hint="the depth restore is the drill full-restore")
-        repo, _ = await require_repo(self._parts, arguments["repo"]), _timeout_seconds(arguments)
+        repo, _ = await require_repo(self._dr, arguments["repo"]), _timeout_seconds(arguments)
         line = f"Verify the {_depth(arguments)} of repository {repo.name}."
         return JobPlan(steps=("read the repository",), lines=(line,), unit="bytes")
 
     async def run(self, job: RunningJob) -> None:
         repo, depth = job.arguments["repo"], _depth(job.arguments)
-        verdict = await _Verification(self._parts, job).verdict()
-        await require_repo(self._parts, repo)
-        await verify_results(self._parts, repo).put(depth, verdict, fence=job.fence)
+        verdict = await _Verification(self._dr, job).verdict()
+        await require_repo(self._dr, repo)
+        await verify_results(self._dr, repo).put(depth, verdict, fence=job.fence)
         _log.info("a verification ended", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
         if verdict.outcome is not Outcome.TIMED_OUT:
             with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
-                await catch_up_locks(self._parts, repo, await open_named(self._parts, repo, writable=True))
+                await catch_up_locks(self._dr, repo, await open_named(self._dr, repo, writable=True))
         said = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
         if verdict.outcome is not Outcome.SUCCESSFUL:
             raise DwError(f"backup.verify_{verdict.outcome.lower()}", said, hint=f"see `dwctl backup repo show {repo}`")
 
     async def verify(self, job: RunningJob) -> None:
-        kept = await verify_results(self._parts, job.arguments["repo"]).find(_depth(job.arguments))
+        kept = await verify_results(self._dr, job.arguments["repo"]).find(_depth(job.arguments))
         job.conclude(Outcome.SUCCESSFUL + (f": {kept.value.summary}" if kept and kept.value.job == job.id else ""))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -88,9 +88,9 @@ class BackupVerifyKind:
 class _Verification:
     """One attempt, from the job's cursor on."""
 
-    def __init__(self, parts: DrContext, job: RunningJob) -> None:
-        self._parts, self._job, self._repo = parts, job, job.arguments["repo"]
-        self._cursor = from_json(Cursor, job.cursor) if job.cursor else Cursor(started_unix_ms=parts.clock.unix_ms())
+    def __init__(self, dr: DrContext, job: RunningJob) -> None:
+        self._dr, self._job, self._repo = dr, job, job.arguments["repo"]
+        self._cursor = from_json(Cursor, job.cursor) if job.cursor else Cursor(started_unix_ms=dr.clock.unix_ms())
         self._due_unix_ms = self._cursor.started_unix_ms + _timeout_seconds(job.arguments) * 1000
         self._listed: list[str] = []
 
@@ -103,7 +103,7 @@ class _Verification:
         except DwError as error:
             if error.code == FENCED:
                 raise
-            if error.retryable and self._parts.clock.unix_ms() < self._due_unix_ms:
+            if error.retryable and self._dr.clock.unix_ms() < self._due_unix_ms:
                 await self._advance(replace(self._cursor, trouble=error.message[:LINE_CHARACTERS_MAX]))
                 raise
             outcome, summary = Outcome.TIMED_OUT if error.retryable else Outcome.FAILED, error.message
@@ -113,18 +113,18 @@ class _Verification:
             outcome=outcome,
             job=self._job.id,
             started_unix_ms=self._cursor.started_unix_ms,
-            ended_unix_ms=self._parts.clock.unix_ms(),
+            ended_unix_ms=self._dr.clock.unix_ms(),
             summary=summary,
             findings=(*self._listed, *self._cursor.findings)[:NAMED_MAX],
         )
 
     async def _check(self) -> str:
-        parts, deep = self._parts, _depth(self._job.arguments) == Depth.CONTENT
+        dr, deep = self._dr, _depth(self._job.arguments) == Depth.CONTENT
         await self._tick()
-        await repo_lock.enter(parts, self._repo, self._job)
-        repository = await open_named(parts, self._repo)
+        await repo_lock.enter(dr, self._repo, self._job)
+        repository = await open_named(dr, self._repo)
         scan = RepoScan(repository, self._tick)
-        chain = await scan.take(await written(parts, self._repo), await repo_lock.archive_stamps(parts, self._repo))
+        chain = await scan.take(await written(dr, self._repo), await repo_lock.archive_stamps(dr, self._repo))
         if not deep:
             await scan.note_condemned()
         self._listed = [*scan.findings.values(), *incomplete(chain)]
@@ -144,8 +144,8 @@ class _Verification:
         return said + (f"; no backup needs {spare} more of {format_bytes(spare_size)}" if spare else "")
 
     async def _read(self, repository: Repository, scan: RepoScan) -> None:
-        repo = (await require_repo(self._parts, self._repo)).value
-        owned = not repo.read_only and repository.config.owner == self._parts.cluster
+        repo = (await require_repo(self._dr, self._repo)).value
+        owned = not repo.read_only and repository.config.owner == self._dr.cluster
         condemned = {one.path async for one in scan.condemned()}
         async for file in scan.needed(self._cursor.after):
             await self._tick()
@@ -170,7 +170,7 @@ class _Verification:
 
     async def _tick(self) -> None:
         await self._job.report()
-        if self._parts.clock.unix_ms() >= self._due_unix_ms:
+        if self._dr.clock.unix_ms() >= self._due_unix_ms:
             cursor = self._cursor
             where = f"behind {cursor.after}" if cursor.after else "in the catalogue"
             raise DeadlineExceeded("backup.timed_out", f"time ran out {where}; {cursor.trouble}".removesuffix("; "))

@@ -40,27 +40,27 @@ class VerifyWatch:
     name = "backup.verdicts"
     idle_seconds = 30.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
         self._seen: list[MaintenanceStatus] = []
         _FAILED.watch(lambda: [(float(one.failed), _labels(one)) for one in self._seen])
         _OVERDUE.watch(lambda: [(float(one.overdue), _labels(one)) for one in self._seen])
         _AGE.watch(self._ages)
 
     async def work(self) -> Progress:
-        parts, seen = self._parts, []
-        if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(REPO_KIND):
-            async for repo in repos(parts).each():
-                seen += await maintenance_status(parts, repo)
+        dr, seen = self._dr, []
+        if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(REPO_KIND):
+            async for repo in repos(dr).each():
+                seen += await maintenance_status(dr, repo)
         for alarm in {one.alarm for one in seen} - {"", *(one.alarm for one in self._seen)}:
             _log.warning("a repository needs attention", alarm=alarm)
         self._seen = seen
         return Progress.IDLE
 
     def _ages(self) -> metrics.Reading:
-        now = self._parts.clock.unix_ms()
+        now = self._dr.clock.unix_ms()
         return [((now - one.verdict.ended_unix_ms) / 1000, _labels(one)) for one in self._seen if one.verdict]
 
 
-def _labels(standing: MaintenanceStatus) -> dict[str, str]:
-    return {"repo": standing.repo, "depth": standing.work}
+def _labels(status: MaintenanceStatus) -> dict[str, str]:
+    return {"repo": status.repo, "depth": status.work}

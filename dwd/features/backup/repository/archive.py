@@ -41,7 +41,7 @@ class SegmentWalk:
 
     async def segments(self, until: Stamp = FOR_EVER) -> AsyncIterator[Segment]:
         """Yields the segments that bring new changes, and the one whose watermark vouches for `covered`."""
-        witness = None
+        furthest = None
         async for path in self._listed():
             segment = archived_at(path)
             if self.covered >= until:
@@ -52,13 +52,13 @@ class SegmentWalk:
                 self.hole = self.hole or missing(f"{self._folder}{segment.after:016x}-*")
                 continue
             if segment.watermark > self.covered:
-                self.covered, witness = segment.watermark, segment
+                self.covered, furthest = segment.watermark, segment
             if segment.last > self._position:
                 self._position, self.hole = segment.last, None
-                witness = None if witness is segment else witness
+                furthest = None if furthest is segment else furthest
                 yield segment
-        if witness is not None:
-            yield witness
+        if furthest is not None:
+            yield furthest
 
     async def _listed(self) -> AsyncIterator[str]:
         """Lists once more from a hole on: of two files that arrive during a listing, it may show only the later."""
@@ -87,12 +87,12 @@ async def reach(repository: Repository, manifest: Manifest, until: Stamp = FOR_E
     """Returns the last stamp up to `until` that the archive covers from this manifest on, and the holes that end it."""
     if await is_ended(repository, manifest):
         return manifest.cut, []
-    trails = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
-    for trail in trails:
-        async for _ in trail.segments(until):
+    walks = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
+    for walk in walks:
+        async for _ in walk.segments(until):
             pass
-    covered = min((trail.covered for trail in trails), default=manifest.cut)
-    return min(covered, until), [trail.hole for trail in trails if trail.hole is not None]
+    covered = min((walk.covered for walk in walks), default=manifest.cut)
+    return min(covered, until), [walk.hole for walk in walks if walk.hole is not None]
 
 
 async def read_segment(repository: Repository, segment: Segment) -> tuple[list[str], list[tuple[Stamp, Row]]]:

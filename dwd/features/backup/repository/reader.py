@@ -97,16 +97,16 @@ class Reader:
         packs, control, named = set(tree.packs), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
             for start in manifest.positions:
-                trail = SegmentWalk(self.repository, manifest, start)
-                async for plain in loaded(self.repository, trail.segments(stamp)):
+                walk = SegmentWalk(self.repository, manifest, start)
+                async for plain in loaded(self.repository, walk.segments(stamp)):
                     needed, rows = await asyncio.to_thread(decode_segment, plain)
                     if named < control_before(plain) <= stamp:
                         named = control_before(plain)
                     packs.update(needed)
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
-                if trail.covered < stamp:
+                if walk.covered < stamp:
                     whose = f" of shard {start.shard}" if start.shard else ""
-                    raise trail.hole or _not_covered(f"the archive{whose} ends at {_time(trail.covered)}", _END_HINT)
+                    raise walk.hole or _not_covered(f"the archive{whose} ends at {_time(walk.covered)}", _END_HINT)
             control = await control_paths(self.repository, manifest, stamp, named)
         return View(
             self.repository, manifest, stamp=stamp, tree=tree, changes=changes, packs=packs, control_paths=control

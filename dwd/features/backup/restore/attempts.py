@@ -49,39 +49,39 @@ class Attempt:
     """Why the deletions are no longer known."""
 
 
-def shards_of(parts: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
+def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
     """Returns the shards that a restore writes to."""
-    return parts.meta.holders(spec.target.bucket) if spec.target.bucket else parts.meta.shards()
+    return dr.meta.holders(spec.target.bucket) if spec.target.bucket else dr.meta.shards()
 
 
-async def begin(parts: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
+async def begin(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
     """Has the shards note what clients change from now on. It can be repeated. Raises as `unfinished` does."""
     spec, trackers = parse_spec(arguments), [job]
-    if parts.meta.version(CONTROL_GROUP) >= VERSION:
-        created = (await parts.jobs.get(job, deadline=parts.deadline())).created
-        shared = (await unfinished(parts, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
+    if dr.meta.version(CONTROL_GROUP) >= VERSION:
+        created = (await dr.jobs.get(job, deadline=dr.deadline())).created
+        shared = (await unfinished(dr, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
         new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
-        trackers.append((await _attempts(parts).update(numbered(job), lambda old: old or new, fence=fence)).tracker)
+        trackers.append((await _attempts(dr).update(numbered(job), lambda old: old or new, fence=fence)).tracker)
     for tracker in trackers:
         command = OpenVigil(job=tracker, bucket=spec.target.bucket, prefix=spec.target.prefix)
-        for group in shards_of(parts, spec):
-            await parts.meta.shard(group, command, deadline=parts.deadline(), fence=fence)
+        for group in shards_of(dr, spec):
+            await dr.meta.shard(group, command, deadline=dr.deadline(), fence=fence)
 
 
-async def like(parts: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
+async def like(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
     """Returns the attempts at the same restore whose jobs are over, oldest first."""
-    if parts.meta.version(CONTROL_GROUP) < VERSION:
+    if dr.meta.version(CONTROL_GROUP) < VERSION:
         return []
-    earlier = [kept.value async for kept in _attempts(parts).each() if not before or kept.value.job < before]
-    return [one for one in earlier if _is_over(parts, one) and parse_spec(one.arguments).is_like(spec)]
+    earlier = [kept.value async for kept in _attempts(dr).each() if not before or kept.value.job < before]
+    return [one for one in earlier if _is_over(dr, one) and parse_spec(one.arguments).is_like(spec)]
 
 
-async def unfinished(parts: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
+async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
     """Returns the failed or cancelled attempts that a restore goes on from. Raises SafetyRefused restore.untracked."""
     found = Earlier()
-    for attempt in () if spec.fresh else await like(parts, spec, before=before):
-        row, asked = parts.meta.view.job(attempt.job), parse_spec(attempt.arguments)
-        record = await restorations(parts).find(numbered(attempt.job))
+    for attempt in () if spec.fresh else await like(dr, spec, before=before):
+        row, asked = dr.meta.view.job(attempt.job), parse_spec(attempt.arguments)
+        record = await restorations(dr).find(numbered(attempt.job))
         if record and record.value.ended_unix_ms:
             continue
         if attempt.untracked:
@@ -96,10 +96,10 @@ async def unfinished(parts: DrContext, spec: RestoreSpec, *, before: JobId | Non
     return found
 
 
-def outstanding(parts: DrContext) -> list[Attempt]:
+def outstanding(dr: DrContext) -> list[Attempt]:
     """Returns the last attempt at each restore that runs or ended unfinished, by this node's copy of control."""
-    view = parts.meta.view
-    known = {kept.value.job: kept.value for kept in _attempts(parts).known(view)} if view.has_records(KIND) else {}
+    view = dr.meta.view
+    known = {kept.value.job: kept.value for kept in _attempts(dr).known(view)} if view.has_records(KIND) else {}
     for row in view.live_jobs():
         if row.kind == JOB_KIND and row.job not in known:
             arguments = {one.name: one.value for one in row.arguments}
@@ -108,19 +108,19 @@ def outstanding(parts: DrContext) -> list[Attempt]:
     return [one for one in last if (job := view.job(one.job)) is None or job.state is not JobState.DONE]
 
 
-async def end(parts: DrContext, job: JobId) -> None:
+async def end(dr: DrContext, job: JobId) -> None:
     """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
-    known = {kept.value.job: kept.value async for kept in _attempts(parts).each()}
+    known = {kept.value.job: kept.value async for kept in _attempts(dr).each()}
     if attempt := known.pop(job, None):
         for tracker in sorted({job, attempt.tracker} - {one.tracker for one in known.values()}):
-            await _close(parts, attempt, tracker)
-        await _attempts(parts).remove(numbered(job))
+            await _close(dr, attempt, tracker)
+        await _attempts(dr).remove(numbered(job))
 
 
-async def end_all(parts: DrContext) -> None:
+async def end_all(dr: DrContext) -> None:
     """Closes every tracker, for releases before VERSION would keep them for ever."""
-    for job in [kept.value.job async for kept in _attempts(parts).each()]:
-        await end(parts, job)
+    for job in [kept.value.job async for kept in _attempts(dr).each()]:
+        await end(dr, job)
 
 
 class AttemptSweeper:
@@ -129,18 +129,18 @@ class AttemptSweeper:
     name = "restore.sweep"
     idle_seconds = 60.0
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
     async def work(self) -> Progress:
-        parts = self._parts
-        if not parts.meta.leads(CONTROL_GROUP) or not parts.meta.view.has_records(KIND):
+        dr = self._dr
+        if not dr.meta.leads(CONTROL_GROUP) or not dr.meta.view.has_records(KIND):
             return Progress.IDLE
         restores: dict[JobId, list[Attempt]] = {}
-        for kept in [kept async for kept in _attempts(parts).each()]:
-            if not (attempt := kept.value).swept and _is_over(parts, attempt):
-                await _close(parts, attempt, attempt.job)
-                await _attempts(parts).put(kept.name, attempt := replace(attempt, swept=True), expected=kept.revision)
+        for kept in [kept async for kept in _attempts(dr).each()]:
+            if not (attempt := kept.value).swept and _is_over(dr, attempt):
+                await _close(dr, attempt, attempt.job)
+                await _attempts(dr).put(kept.name, attempt := replace(attempt, swept=True), expected=kept.revision)
             restores.setdefault(attempt.tracker, []).append(attempt)
         idle = [same for same in restores.values() if all(one.swept for one in same)]
         for rank, same in enumerate(sorted(idle, key=lambda same: -same[-1].job)):
@@ -150,7 +150,7 @@ class AttemptSweeper:
 
     async def _bound(self, first: Attempt, newer: int) -> None:
         """Closes the tracker of a restore that is past a limit. `newer` counts the unfinished restores after it."""
-        parts = self._parts
+        dr = self._dr
         if not first.untracked:
             if newer >= RESTORES_MAX:
                 why = f"only the last {RESTORES_MAX} unfinished restores are tracked"
@@ -158,38 +158,38 @@ class AttemptSweeper:
                 why = f"they deleted more than {DELETIONS_MAX:,} versions in one shard"
             else:
                 return
-            await _attempts(parts).put(numbered(first.job), replace(first, untracked=why))
-        await _close(parts, first, first.tracker)
+            await _attempts(dr).put(numbered(first.job), replace(first, untracked=why))
+        await _close(dr, first, first.tracker)
 
     async def _is_full(self, attempt: Attempt) -> bool:
-        parts, spec = self._parts, parse_spec(attempt.arguments)
+        dr, spec = self._dr, parse_spec(attempt.arguments)
         query = InspectVersions(job=attempt.tracker, bucket="", sought=(), count_up_to=DELETIONS_MAX + 1)
-        for group in shards_of(parts, spec):
-            if (await parts.meta.read_group(group, query, deadline=parts.deadline())).noted > DELETIONS_MAX:
+        for group in shards_of(dr, spec):
+            if (await dr.meta.read_group(group, query, deadline=dr.deadline())).noted > DELETIONS_MAX:
                 return True
         return False
 
     async def _expire(self, same: Sequence[Attempt]) -> None:
         """Ends the first attempt last, because it says since when the changes of clients count."""
-        parts = self._parts
+        dr = self._dr
         for attempt in (*same[1:], same[0]):
-            row, record = parts.meta.view.job(attempt.job), await restorations(parts).find(numbered(attempt.job))
+            row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(numbered(attempt.job))
             kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
-            if parts.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
+            if dr.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
                 return
-            await end(parts, attempt.job)
+            await end(dr, attempt.job)
 
 
-async def _close(parts: DrContext, attempt: Attempt, tracker: JobId) -> None:
-    for group in shards_of(parts, parse_spec(attempt.arguments)):
-        while (await parts.meta.shard(group, CloseVigil(job=tracker), deadline=parts.deadline())).more:
+async def _close(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:
+    for group in shards_of(dr, parse_spec(attempt.arguments)):
+        while (await dr.meta.shard(group, CloseVigil(job=tracker), deadline=dr.deadline())).more:
             pass
 
 
-def _is_over(parts: DrContext, attempt: Attempt) -> bool:
-    row = parts.meta.view.job(attempt.job)
+def _is_over(dr: DrContext, attempt: Attempt) -> bool:
+    row = dr.meta.view.job(attempt.job)
     return row is None or row.over
 
 
-def _attempts(parts: DrContext) -> Records[Attempt]:
-    return parts.records(KIND, Attempt)
+def _attempts(dr: DrContext) -> Records[Attempt]:
+    return dr.records(KIND, Attempt)

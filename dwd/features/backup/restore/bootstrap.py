@@ -40,41 +40,39 @@ class BootstrapWorker:
 
     name = "dr.founding"
 
-    def __init__(self, parts: DrContext, order: BootstrapSpec, begun: Callable[[], None]) -> None:
-        self._parts, self._begun = parts, begun
-        self._order: BootstrapSpec | None = order
+    def __init__(self, dr: DrContext, spec: BootstrapSpec, begun: Callable[[], None]) -> None:
+        self._dr, self._begun = dr, begun
+        self._spec: BootstrapSpec | None = spec
         self._announced = False
 
     @property
     def idle_seconds(self) -> float:
-        return 0.25 if self._order else 3600.0
+        return 0.25 if self._spec else 3600.0
 
     async def work(self) -> Progress:
-        parts, order = self._parts, self._order
-        if order is None or (self._announced and self._nodes() < order.nodes):
+        dr, spec = self._dr, self._spec
+        if spec is None or (self._announced and self._nodes() < spec.nodes):
             return Progress.IDLE
         # A node that stopped before `begun` must not restore again what clients have deleted since.
-        if not (await parts.jobs.page(over=True, kind=KIND, limit=1, deadline=parts.deadline())).jobs:
+        if not (await dr.jobs.page(over=True, kind=KIND, limit=1, deadline=dr.deadline())).jobs:
             if not self._announced:
-                await pendings(parts).put(ORIGIN, Pending(nodes=order.nodes, command=_command(order.arguments)))
+                await pendings(dr).put(ORIGIN, Pending(nodes=spec.nodes, command=_command(spec.arguments)))
                 self._announced = True
                 return Progress.IDLE
-            if order.remote is not None:
-                await parts.meta.control(remote_command(parts, order.remote), deadline=parts.deadline())
-            repo = Repo(location=order.location, read_only=True, added_unix_ms=parts.clock.unix_ms(), added_by="init")
-            await repos(parts).put(ORIGIN, repo, secret=order.secret)
-            job, _ = await parts.jobs.start(
-                KIND, order.arguments, agreed="", force=False, asked_by="init", deadline=parts.deadline(PLAN_SECONDS)
-            )
-            _log.info("the cluster restores itself", job=job_name(job), location=order.location)
-        if kept := await pendings(parts).find(ORIGIN):  # a short restore has removed it already
-            await pendings(parts).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
+            if spec.remote is not None:
+                await dr.meta.control(remote_command(dr, spec.remote), deadline=dr.deadline())
+            repo = Repo(location=spec.location, read_only=True, added_unix_ms=dr.clock.unix_ms(), added_by="init")
+            await repos(dr).put(ORIGIN, repo, secret=spec.secret)
+            job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))
+            _log.info("the cluster restores itself", job=job_name(job), location=spec.location)
+        if kept := await pendings(dr).find(ORIGIN):  # a short restore has removed it already
+            await pendings(dr).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
         self._begun()
-        self._order = None
+        self._spec = None
         return Progress.IDLE
 
     def _nodes(self) -> int:
-        topology = self._parts.meta.view.topology_or_none()
+        topology = self._dr.meta.view.topology_or_none()
         if topology is None or topology.layout is None:
             return 0
         return len({device.node for device in decode_layout(topology.layout.layout).devices})

@@ -77,21 +77,21 @@ class Restoration:
     earlier: Earlier = field(default_factory=Earlier)
 
 
-def restorations(parts: DrContext) -> Records[Restoration]:
+def restorations(dr: DrContext) -> Records[Restoration]:
     """Returns the records, named `numbered(job)`."""
-    return parts.records("backup.restored", Restoration)
+    return dr.records("backup.restored", Restoration)
 
 
-async def record_of(parts: DrContext, job: JobId) -> Restoration:
+async def record_of(dr: DrContext, job: JobId) -> Restoration:
     """Raises NotFound unless the job is a restore that has chosen its instant."""
-    kept = await restorations(parts).find(numbered(job))
+    kept = await restorations(dr).find(numbered(job))
     if kept is None:
         message = f"there is no record of a restore by job {job_name(job)}"
         raise NotFound("restore.no_record", message, hint="`dwctl job list --all` shows the jobs")
     return kept.value
 
 
-async def trim(parts: DrContext) -> None:
+async def trim(dr: DrContext) -> None:
     """Removes the oldest records of jobs that are over."""
-    live = {row.job for row in parts.meta.view.live_jobs()}
-    await restorations(parts).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)
+    live = {row.job for row in dr.meta.view.live_jobs()}
+    await restorations(dr).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)

@@ -47,14 +47,14 @@ class InstantRestores:
     """Implements `dwd.objects.restores_port.Restores`."""
 
     def __init__(self, sources: Sources) -> None:
-        self._sources, self._parts = sources, sources.parts
+        self.sources, self._dr = sources, sources.dr
         self._seen: tuple[JobRow, ...] = ()
         self._running: list[tuple[JobRow, RestoreSpec]] = []
 
     def are_running(self) -> bool:
-        live = self._parts.meta.view.live_jobs()
+        live = self._dr.meta.view.live_jobs()
         if live is not self._seen:
-            self._sources.forget_ended()
+            self.sources.forget_ended()
             placing = (job for job in live if job.kind == KIND and job.step_name in {SETTINGS, OBJECTS})
             self._seen, self._running = live, [(job, parse_spec(_arguments(job))) for job in placing]
         return bool(self._running)
@@ -67,13 +67,13 @@ class InstantRestores:
             }
             if not lends or not spec.target.covers(row.name, key):
                 continue
-            own = await self._parts.meta.read(HeadObject(bucket=row.name, key=key, version=version), deadline=deadline)
+            own = await self._dr.meta.read(HeadObject(bucket=row.name, key=key, version=version), deadline=deadline)
             if own.object and (row.versioning is Versioning.OFF or version not in {CURRENT, LATEST}):
                 return None
-            async with _in_time(self._parts, deadline):
-                source = await self._sources.of(job.job, _arguments(job))
+            async with _in_time(self._dr, deadline):
+                source = await self.sources.of(job.job, _arguments(job))
                 if item := await _awaited(source, row, key, version, settled=job.step_name == OBJECTS):
-                    return _SavedLoan(source, row, item, self._sources.budget, deadline)
+                    return _SavedLoan(source, row, item, self.sources.budget, deadline)
         return None
 
     def cover(self, row: BucketRow, key: str) -> bool:
@@ -85,15 +85,15 @@ class InstantRestores:
             if not spec.target.covers(row.name, key):
                 continue
             query = InspectVersions(job=attempt.tracker, bucket=row.name, sought=sought)
-            (there,) = (await self._parts.meta.read_key(row.name, key, query, deadline=deadline)).found
+            (there,) = (await self._dr.meta.read_key(row.name, key, query, deadline=deadline)).found
             if there.content is None and not there.touched:
                 bucket, saved_key = spec.origin_of(row.name, key)
                 name = VersionName(bucket=bucket, key=saved_key, version=version)
                 saved = await self._next(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
                     return remote_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
-                async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
-                    view = await self._sources.state(attempt.job, attempt.arguments)
+                async with _in_time(self._dr, deadline, _locks_unknown(attempt)):
+                    view = await self.sources.state(attempt.job, attempt.arguments)
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
                     message = "the version is missing, and is newer than the backup of an unfinished restore"
@@ -108,21 +108,21 @@ class InstantRestores:
         return False
 
     def _into(self, row: BucketRow) -> Iterator[tuple[Attempt, RestoreSpec]]:
-        for attempt in outstanding(self._parts):
+        for attempt in outstanding(self._dr):
             spec = parse_spec(attempt.arguments)
             if spec.target.bucket in {"", row.name} and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}:
                 yield attempt, spec
 
     async def _next(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
         """Returns the first saved version behind a name, among the keys that begin with its key."""
-        async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
-            view = await self._sources.state(attempt.job, attempt.arguments)
+        async with _in_time(self._dr, deadline, _locks_unknown(attempt)):
+            view = await self.sources.state(attempt.job, attempt.arguments)
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
             except (Corrupt, StorageFailed):
-                row = self._parts.meta.view.job(attempt.job)
+                row = self._dr.meta.view.job(attempt.job)
                 if row is None or row.over or row.step_name == BEGIN:  # such a job keeps no prune away
-                    self._sources.forget(attempt.job)
+                    self.sources.forget(attempt.job)
                 raise
 
 
@@ -137,13 +137,13 @@ class _SavedLoan:
         return own_form(self._source, self._row, self._item)
 
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
-        parts = self._source.parts
+        dr = self._source.dr
         for offset, _, block in laid_out(self._item.saved):
             size = block.plain or block.length
             if wanted.start - size < offset < wanted.end:
-                deadline = parts.deadline(STEP_SECONDS)
-                async with parts.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
-                    async with _in_time(parts, deadline):
+                deadline = dr.deadline(STEP_SECONDS)
+                async with dr.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
+                    async with _in_time(dr, deadline):
                         piece = await fetch(self._source, block)
                     plain = await asyncio.to_thread(
                         payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
@@ -152,14 +152,14 @@ class _SavedLoan:
                     yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
 
     async def bring(self) -> None:
-        async with _in_time(self._source.parts, self._deadline):
+        async with _in_time(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
             async for first in leading(self._source, [self._item]):
                 await writer.fill([fitted(first, self._row, self._source.spec.versions)])
             await writer.fill([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
-        return await self._source.parts.meta.shard(group, command, deadline=self._deadline)
+        return await self._source.dr.meta.shard(group, command, deadline=self._deadline)
 
 
 async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
@@ -181,10 +181,10 @@ async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, se
 
 
 @asynccontextmanager
-async def _in_time(parts: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
+async def _in_time(dr: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
     """Tells a client to try again, whatever went wrong: a file that the repository lacks is no missing key."""
     try:
-        async with asyncio.timeout(deadline - parts.clock.monotonic()):
+        async with asyncio.timeout(deadline - dr.clock.monotonic()):
             yield
     except InvariantViolation:
         raise

@@ -72,9 +72,9 @@ class RestoreKind:
 
     name = KIND
 
-    def __init__(self, sources: Sources, urge: Callable[[str, Stamp], Awaitable[None]]) -> None:
-        """`urge` waits a while for this cluster's archives in a repository to reach a stamp."""
-        self._sources, self._parts, self._urge = sources, sources.parts, urge
+    def __init__(self, sources: Sources, flush: Callable[[str, Stamp], Awaitable[None]]) -> None:
+        """`flush` waits a while for this cluster's archives in a repository to reach a stamp."""
+        self._sources, self._dr, self._flush = sources, sources.dr, flush
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
@@ -98,10 +98,10 @@ class RestoreKind:
             )
 
     async def _is_unfinished(self, spec: RestoreSpec) -> bool:
-        if self._parts.meta.version(CONTROL_GROUP) < attempts.VERSION:
+        if self._dr.meta.version(CONTROL_GROUP) < attempts.VERSION:
             return False
-        pending = not spec.scope.bucket and await pendings(self._parts).find(spec.repo) is not None
-        return pending or bool(await attempts.like(self._parts, spec))
+        pending = not spec.scope.bucket and await pendings(self._dr).find(spec.repo) is not None
+        return pending or bool(await attempts.like(self._dr, spec))
 
     async def _view(self, spec: RestoreSpec) -> View:
         reader = await self._sources.reader(spec.repo)
@@ -110,17 +110,17 @@ class RestoreKind:
         except NotFound as error:
             if spec.at is None or error.code != "repository.not_covered":
                 raise
-            await self._urge(spec.repo, spec.at)
+            await self._flush(spec.repo, spec.at)
             return await requested_view(reader, spec)
 
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
-        earlier = await attempts.unfinished(self._parts, spec)
-        plan = await plan_restore(Source(self._parts, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
+        earlier = await attempts.unfinished(self._dr, spec)
+        plan = await plan_restore(Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
         return replace(plan, estimates=(*plan.estimates, *await self._losses(spec)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
-        await attempts.begin(self._parts, job, arguments)
+        await attempts.begin(self._dr, job, arguments)
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == GIVE_UP:
@@ -139,7 +139,7 @@ class RestoreKind:
         if GIVE_UP in job.plan.steps:
             job.conclude("the restore was given up without its backup, so versions and settings may be missing")
             return
-        record = await history.record_of(self._parts, job.id)
+        record = await history.record_of(self._dr, job.id)
         proof = record.proof
         await self.cancelled(job)
         whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
@@ -150,9 +150,9 @@ class RestoreKind:
         if whole and proof.restored_root != proof.saved_root:
             raise Corrupt("restore.unproven", "what was read back does not have the saved root", hint="restore again")
         for attempt in (*record.earlier.jobs, job.id):
-            await attempts.end(self._parts, attempt)
-        await self._keep(job, replace(record, ended_unix_ms=self._parts.clock.unix_ms()))
-        await history.trim(self._parts)
+            await attempts.end(self._dr, attempt)
+        await self._keep(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
+        await history.trim(self._dr)
         if proof.unsaved:
             message = (
                 f"all is restored but {proof.unsaved:,} versions that were unreadable when they were backed up,"
@@ -181,34 +181,34 @@ class RestoreKind:
     async def cancelled(self, job: RunningJob) -> None:
         """The tracker of deletions stays open, for whoever starts the restore again."""
         self._sources.forget(job.id)
-        for group in attempts.shards_of(self._parts, parse_spec(job.arguments)):
+        for group in attempts.shards_of(self._dr, parse_spec(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()
 
     async def _give_up(self, job: RunningJob) -> None:
-        parts, spec = self._parts, parse_spec(job.arguments)
-        await note_placed(parts, job, spec)
+        dr, spec = self._dr, parse_spec(job.arguments)
+        await note_placed(dr, job, spec)
         await self.cancelled(job)
-        for attempt in await attempts.like(parts, spec, before=job.id):
-            await attempts.end(parts, attempt.job)
-        await attempts.end(parts, job.id)
-        started = (await parts.jobs.get(job.id, deadline=parts.deadline())).created
+        for attempt in await attempts.like(dr, spec, before=job.id):
+            await attempts.end(dr, attempt.job)
+        await attempts.end(dr, job.id)
+        started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
-        await self._keep(job, replace(record, ended_unix_ms=parts.clock.unix_ms()))
-        await history.trim(parts)
+        await self._keep(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
+        await history.trim(dr)
 
     async def _begin(self, job: RunningJob) -> None:
-        parts, spec = self._parts, parse_spec(job.arguments)
+        dr, spec = self._dr, parse_spec(job.arguments)
         self._sources.forget_ended()
         try:
-            await attempts.begin(parts, job.id, job.arguments, job.fence)
+            await attempts.begin(dr, job.id, job.arguments, job.fence)
         except Conflict as error:
             if error.code != "meta.version_needed":
                 raise
             raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
-        for attempt in await attempts.like(parts, spec, before=job.id) if spec.fresh else ():
-            await attempts.end(parts, attempt.job)
-        await repo_lock.enter(parts, spec.repo, job)
+        for attempt in await attempts.like(dr, spec, before=job.id) if spec.fresh else ():
+            await attempts.end(dr, attempt.job)
+        await repo_lock.enter(dr, spec.repo, job)
         view = await requested_view(await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
@@ -217,42 +217,42 @@ class RestoreKind:
             repo=spec.repo,
             backup=manifest.id,
             recovered=view.stamp,
-            started=(await parts.jobs.get(job.id, deadline=parts.deadline())).created,
+            started=(await dr.jobs.get(job.id, deadline=dr.deadline())).created,
             manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
             accounts=spec.accounts and not spec.scope.bucket,
-            earlier=await attempts.unfinished(parts, spec, before=job.id),
+            earlier=await attempts.unfinished(dr, spec, before=job.id),
         )
         await self._keep(job, record)
 
     async def _settle(self, job: RunningJob, source: Source) -> None:
         """Restores what the backup holds of control."""
-        parts, spec, settings = self._parts, source.spec, Settings(source)
-        await parts.meta.refresh_view(deadline=parts.deadline())
+        dr, spec, settings = self._dr, source.spec, Settings(source)
+        await dr.meta.refresh_view(deadline=dr.deadline())
         control = await self._with_keys_disabled_since(source, await source.control(), settings)
         targets = {spec.bucket_for(saved.name) for saved in control.buckets}
-        for row in parts.meta.view.deleting_buckets():
+        for row in dr.meta.view.deleting_buckets():
             if row.name in targets:
                 raise _being_deleted(row)
         await self._carry_out(job, settings.commands(control), settings)
         if settings.with_accounts and not spec.scope.bucket:
-            await parts.meta.refresh_view(deadline=parts.deadline())
-            await records.restore_records(parts, job, control)
-        for record in await records.paused(parts, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ():
-            await records.resume(parts, job, record)
+            await dr.meta.refresh_view(deadline=dr.deadline())
+            await records.restore_records(dr, job, control)
+        for record in await records.paused(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ():
+            await records.resume(dr, job, record)
         tasks = shortened((*await self._losses(spec), *manual_steps(source, control)))
-        await self._keep(job, replace(await history.record_of(parts, job.id), remaining=tasks, settled=True))
+        await self._keep(job, replace(await history.record_of(dr, job.id), remaining=tasks, settled=True))
 
     async def _losses(self, spec: RestoreSpec) -> tuple[str, ...]:
         """Says where `latest` is older than what was saved."""
         if not spec.is_of_latest:
             return ()
-        return shortened(await lost_ends(self._parts, spec.repo, await self._sources.reader(spec.repo)))
+        return shortened(await lost_ends(self._dr, spec.repo, await self._sources.reader(spec.repo)))
 
     async def _with_keys_disabled_since(
         self, source: Source, control: SavedControl, settings: Settings
     ) -> SavedControl:
         """A named key that was disabled after the instant comes back disabled: an older backup must not undo that."""
-        lacking = {name for name, _ in control.named_keys if settings.is_new(self._parts.meta.view.named_key(name))}
+        lacking = {name for name, _ in control.named_keys if settings.is_new(self._dr.meta.view.named_key(name))}
         if not lacking:
             return control
         try:
@@ -261,9 +261,9 @@ class RestoreKind:
             settings.notes.append(f"named keys that were disabled after the instant are not known: {error.message}")
             return control
         keys = dict(control.named_keys)
-        for name, standing in newest.items():
-            if name in lacking and keys[name] is Standing.ENABLED is not standing:
-                keys[name] = standing
+        for name, status in newest.items():
+            if name in lacking and keys[name] is Standing.ENABLED is not status:
+                keys[name] = status
                 settings.notes.append(f"named key {name} was disabled later, and stays so: `dwctl keyring enable`")
         return replace(control, named_keys=tuple(keys.items()))
 
@@ -284,15 +284,15 @@ class RestoreKind:
                 proof, deleted = replace(proof, spared=proof.spared + len(items)), items
             if job.step_name != OBJECTS:
                 proof = _with_saved(proof, batch)
-                locked += sum(item.content.lock.protects(self._parts.clock.unix_ms()) for item in deleted)
+                locked += sum(item.content.lock.protects(self._dr.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
                 cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
             await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
         if job.step_name == OBJECTS:
-            await note_placed(self._parts, job, source.spec)
+            await note_placed(self._dr, job, source.spec)
         else:
-            record = await history.record_of(self._parts, job.id)
+            record = await history.record_of(self._dr, job.id)
             await self._keep(job, replace(record, proof=proof, deleted_locked=locked))
 
     async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
@@ -311,7 +311,7 @@ class RestoreKind:
 
         Returns None where a client has deleted the bucket since the restore made it.
         """
-        parts, settings, name, origin = self._parts, Settings(source), items[0].bucket, items[0].saved.name.bucket
+        dr, settings, name, origin = self._dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)
         if (row := await self._find(name)) is None and not owner:
             settings.notes.append(f"bucket {name} goes to the user {STRAY_OWNER}: its settings were not archived yet")
@@ -320,7 +320,7 @@ class RestoreKind:
             row = await self._find(name)
         if row is None:
             return None
-        require_restorable(parts.meta.view, name)
+        require_restorable(dr.meta.view, name)
         settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
         if lacking := list(_lacking(settings, row, items)):
             await self._carry_out(job, lacking, settings)
@@ -328,7 +328,7 @@ class RestoreKind:
         return row
 
     async def _find(self, bucket: str) -> BucketRow | None:
-        row = (await self._parts.meta.read(GetBucket(name=bucket), deadline=self._parts.deadline())).bucket
+        row = (await self._dr.meta.read(GetBucket(name=bucket), deadline=self._dr.deadline())).bucket
         if row and row.state is BucketState.DELETING:
             raise _being_deleted(row)
         return row
@@ -338,15 +338,15 @@ class RestoreKind:
             with suppress(AlreadyExists):
                 receipt = await job.control(command)
                 if isinstance(command, SetBucketDocument) and command.fenced:
-                    for group in self._parts.meta.holders(command.bucket):
+                    for group in self._dr.meta.holders(command.bucket):
                         await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.count))
         if settings.notes:
-            record = await history.record_of(self._parts, job.id)
+            record = await history.record_of(self._dr, job.id)
             notes = shortened(list(dict.fromkeys((*record.notes, *settings.notes))))
             await self._keep(job, replace(record, notes=notes))
 
     async def _keep(self, job: RunningJob, record: Restoration) -> None:
-        await restorations(self._parts).put(numbered(job.id), record, fence=job.fence)
+        await restorations(self._dr).put(numbered(job.id), record, fence=job.fence)
 
 
 def _being_deleted(row: BucketRow) -> Busy:

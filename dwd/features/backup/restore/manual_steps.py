@@ -19,7 +19,7 @@ _NO_RECORDS = (
 
 def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:
     """Returns one sentence for each task. Only a restore of another cluster's accounts leaves any."""
-    if not source.spec.accounts or source.view.manifest.cluster == source.parts.cluster:
+    if not source.spec.accounts or source.view.manifest.cluster == source.dr.cluster:
         return ()
     return tuple(dict.fromkeys(_tasks(source, control)))
 

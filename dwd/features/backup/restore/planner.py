@@ -60,11 +60,11 @@ class _Survey:
 async def plan_restore(source: Source) -> JobPlan:
     """Changes nothing. Raises InvalidArgument, NotFound, SafetyRefused, and what reading the repository raises."""
     spec, view, settings = source.spec, source.view, Settings(source)
-    if spec.target.bucket != spec.scope.bucket and source.parts.meta.view.bucket(spec.target.bucket) is None:
+    if spec.target.bucket != spec.scope.bucket and source.dr.meta.view.bucket(spec.target.bucket) is None:
         NEW_BUCKET_NAME.check(spec.target.bucket)
     control = await source.control()
     for saved in control.buckets:
-        require_restorable(source.parts.meta.view, spec.bucket_for(saved.name))
+        require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
     made = sum(isinstance(command, CreateBucket) for command in settings.commands(control))
     found = await _survey(source)
     empty = not found.versions and not found.unsaved and spec.versions is not VersionChoice.NONE
@@ -107,10 +107,10 @@ def shortened(notes: Sequence[str]) -> tuple[str, ...]:
 
 
 async def _survey(source: Source) -> _Survey:
-    found, parts = _Survey(), source.parts
-    until = parts.deadline(SURVEY_SECONDS)
+    found, dr = _Survey(), source.dr
+    until = dr.deadline(SURVEY_SECONDS)
     async for batch in source.batches():
-        if found.versions and parts.clock.monotonic() > until:
+        if found.versions and dr.clock.monotonic() > until:
             found.whole = False
             break
         items = [item for item in batch if item.is_restorable]
@@ -123,9 +123,9 @@ async def _survey(source: Source) -> _Survey:
             found.named_keys.add(encryption.named_key)
             found.versions += 1
             found.size += item.content.size
-        if row := parts.meta.view.bucket(batch[0].bucket):
+        if row := dr.meta.view.bucket(batch[0].bucket):
             if not row.object_lock:
-                found.unlocked += sum(item.content.lock.protects(parts.clock.unix_ms()) for item in items)
+                found.unlocked += sum(item.content.lock.protects(dr.clock.unix_ms()) for item in items)
             items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], found)
         found.missing += len(items)
         for item in items:
@@ -169,7 +169,7 @@ async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
     async def read(block: SavedBlock) -> None:
         await source.view.block(block)
 
-    clock = source.parts.clock
+    clock = source.dr.clock
     try:
         async with asyncio.timeout(SURVEY_SECONDS):
             await read(found.sample[0])  # the first read also finds out where blocks lie

@@ -35,17 +35,17 @@ class Pending:
     begun: bool = False
 
 
-def pendings(parts: DrContext) -> Records[Pending]:
-    return parts.records(PENDING, Pending)
+def pendings(dr: DrContext) -> Records[Pending]:
+    return dr.records(PENDING, Pending)
 
 
-def why_pending(parts: DrContext) -> str:
+def why_pending(dr: DrContext) -> str:
     """Returns why the cluster still lacks what it is to be restored from, or nothing."""
-    if not parts.meta.view.has_records(PENDING):
+    if not dr.meta.view.has_records(PENDING):
         return ""
-    if running := _running(parts):
+    if running := _running(dr):
         return f"{_under_way(running[0])}; this cluster is not complete yet"
-    for kept in pendings(parts).known(parts.meta.view):
+    for kept in pendings(dr).known(dr.meta.view):
         if kept.value.begun:
             return (
                 f"the restore of this cluster ended unfinished; see `dwctl job list --all`, then `{kept.value.command}`"
@@ -55,38 +55,38 @@ def why_pending(parts: DrContext) -> str:
     return ""
 
 
-def why_not_ready(parts: DrContext) -> str:
+def why_not_ready(dr: DrContext) -> str:
     """Does what `why_pending` does. Operators who asked for an instant restore accept incomplete listings."""
-    if (why := why_pending(parts)) and any(_reads_through(row) for row in _running(parts)):
+    if (why := why_pending(dr)) and any(_reads_through(row) for row in _running(dr)):
         return ""
     return why
 
 
-def status_lines(parts: DrContext) -> Iterator[str]:
+def status_lines(dr: DrContext) -> Iterator[str]:
     """Yields what the status of the cluster says of restores."""
-    if why := why_pending(parts):
+    if why := why_pending(dr):
         yield PREFIX + why
         return
-    yield from (PREFIX + _under_way(row) for row in _running(parts))
-    for job in sorted({one.job for one in outstanding(parts)} - {row.job for row in _running(parts)}):
+    yield from (PREFIX + _under_way(row) for row in _running(dr))
+    for job in sorted({one.job for one in outstanding(dr)} - {row.job for row in _running(dr)}):
         yield (
             f"{PREFIX}{job_name(job)} ended unfinished, so versions may be missing;"
             " start it again, with --versions none to give it up"
         )
-    if held := paused_summary(row.path for row in parts.meta.view.records(f"{PAUSED}/")):
+    if held := paused_summary(row.path for row in dr.meta.view.records(f"{PAUSED}/")):
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
 
 
-async def note_placed(parts: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
+async def note_placed(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
     """Ends the pending state after a restore of all buckets. One of no versions accepts the cluster as it is."""
-    alone = all(row.job == job.id for row in _running(parts))
+    alone = all(row.job == job.id for row in _running(dr))
     if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
-        async for kept in pendings(parts).each():
-            await pendings(parts).remove(kept.name, fence=job.fence)
+        async for kept in pendings(dr).each():
+            await pendings(dr).remove(kept.name, fence=job.fence)
 
 
-def _running(parts: DrContext) -> list[JobRow]:
-    return [row for row in parts.meta.view.live_jobs() if row.kind == KIND]
+def _running(dr: DrContext) -> list[JobRow]:
+    return [row for row in dr.meta.view.live_jobs() if row.kind == KIND]
 
 
 def _under_way(row: JobRow) -> str:

@@ -28,33 +28,33 @@ from dwd.net.pki.rewrap import RECORD_PURPOSE
 _PAUSED = f"{PAUSED}/"
 
 
-async def restore_records(parts: DrContext, job: RunningJob, control: SavedControl) -> None:
+async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl) -> None:
     """Adds the saved records that are missing. Their buckets must be there already."""
-    rows = ((saved.created, parts.meta.view.bucket(saved.name), saved.owner) for saved in control.buckets)
+    rows = ((saved.created, dr.meta.view.bucket(saved.name), saved.owner) for saved in control.buckets)
     stamps = {created: row.created for created, row, owner in rows if row and row.owner == owner}
     for saved in control.records.records if control.records else ():
         record = replace(saved, path=saved.path.removeprefix(_PAUSED))
-        if (fate := saved_kind(record.path)) is None or (not fate.merged and await _is_present(parts, record)):
+        if (fate := saved_kind(record.path)) is None or (not fate.merged and await _is_present(dr, record)):
             continue
         if fate.merged:
             await job.control(SetRecord(path=record.path, body=record.body))
         elif fate.resumed is not Resumed.AT_ONCE:
-            await _add(parts, job, replace(record, path=_PAUSED + record.path))
+            await _add(dr, job, replace(record, path=_PAUSED + record.path))
         elif moved := _for_restored_bucket(record, fate, stamps):
-            await _add(parts, job, moved)
+            await _add(dr, job, moved)
 
 
-async def paused(parts: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
+async def paused(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
     """Returns the paused records, under the paths that they will have."""
-    await parts.meta.refresh_view(deadline=parts.deadline())
-    found = [opened_record(parts, row) async for row in record_rows(parts, PAUSED)]
+    await dr.meta.refresh_view(deadline=dr.deadline())
+    found = [opened_record(dr, row) async for row in record_rows(dr, PAUSED)]
     named = (replace(one, path=one.path.removeprefix(_PAUSED)) for one in found)
     return [one for one in named if (fate := saved_kind(one.path)) and when in {None, fate.resumed}]
 
 
-async def resume(parts: DrContext, job: RunningJob, record: SavedRecord) -> None:
+async def resume(dr: DrContext, job: RunningJob, record: SavedRecord) -> None:
     """Lets a paused record act. Where operators have made another of its name meanwhile, that one stays."""
-    await _add(parts, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
+    await _add(dr, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
 
 
 async def discard(job: RunningJob, record: SavedRecord) -> None:
@@ -69,12 +69,12 @@ def paused_summary(paths: Iterable[str]) -> str:
     return ", ".join(f"{noun} ({count:,})" for noun, count in counts.items())
 
 
-async def _is_present(parts: DrContext, record: SavedRecord) -> bool:
+async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
     """A repository goes by its key: every restored cluster has one that is named `origin`."""
-    row = await _find(parts, record.path)
+    row = await _find(dr, record.path)
     if row is None or not record.path.startswith(f"{REPO_KIND}/"):
         return row is not None
-    return opened_record(parts, row).secret == record.secret
+    return opened_record(dr, row).secret == record.secret
 
 
 def _for_restored_bucket(record: SavedRecord, fate: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
@@ -89,16 +89,16 @@ def _for_restored_bucket(record: SavedRecord, fate: Saved, stamps: Mapping[Stamp
     return replace(record, body=body, secret=hashlib.sha256(body).digest() if is_sealed else record.secret)
 
 
-async def _add(parts: DrContext, job: RunningJob, record: SavedRecord, *also: SetRecord) -> None:
-    ring = parts.ring.for_purpose(RECORD_PURPOSE)
+async def _add(dr: DrContext, job: RunningJob, record: SavedRecord, *also: SetRecord) -> None:
+    ring = dr.ring.for_purpose(RECORD_PURPOSE)
 
     async def attempt() -> None:
         changes = list(also)
-        if await _find(parts, record.path) is None:
+        if await _find(dr, record.path) is None:
             sealed = record.secret and ring.seal(record.secret, context=record.path.encode())
             changes.append(SetRecord(path=record.path, body=record.body, expected=ABSENT, sealed=sealed))
             if record.path.startswith(OPEN):  # nodes read the state of alerts again only when its head changes
-                head = await _find(parts, HEAD)
+                head = await _find(dr, HEAD)
                 body, revision = (head.body, head.revision) if head else (to_json(Head()), ABSENT)
                 changes.append(SetRecord(path=HEAD, body=body, expected=revision))
         if changes:
@@ -107,6 +107,6 @@ async def _add(parts: DrContext, job: RunningJob, record: SavedRecord, *also: Se
     await until_uncontended(record.path, attempt)
 
 
-async def _find(parts: DrContext, path: str) -> RecordRow | None:
-    answer = await parts.meta.read(ListRecords(prefix=path, limit=1), deadline=parts.deadline())
+async def _find(dr: DrContext, path: str) -> RecordRow | None:
+    answer = await dr.meta.read(ListRecords(prefix=path, limit=1), deadline=dr.deadline())
     return next((row for row in answer.records if row.path == path), None)

@@ -62,13 +62,13 @@ class Settings:
     """Yields commands by this node's copy of control, and gathers `notes` meanwhile. All of them may be repeated."""
 
     def __init__(self, source: Source) -> None:
-        self._source, self._parts, self._spec = source, source.parts, source.spec
-        self._view = source.parts.meta.view
+        self._source, self._dr, self._spec = source, source.dr, source.spec
+        self._view = source.dr.meta.view
         self.notes: list[str] = []
 
     def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
-        for name, standing in control.named_keys:
-            yield from self.named_key(name, standing)
+        for name, status in control.named_keys:
+            yield from self.named_key(name, status)
         if self.with_accounts:
             yield from self._settings(control)
             for name, settings in control.deleted_buckets:
@@ -108,17 +108,17 @@ class Settings:
             if self._view.remote(remote.row.name) is not None:
                 continue
             if self._spec.connect:
-                yield remote_command(self._parts, remote)
+                yield remote_command(self._dr, remote)
             else:
                 self.notes.append(f"remote {remote.row.name} comes back only with --connect")
 
-    def named_key(self, name: str, standing: Standing) -> Iterator[ControlCommand]:
+    def named_key(self, name: str, status: Standing) -> Iterator[ControlCommand]:
         row = self._view.named_key(name)
         if row is None:
-            sealed = OpenedKeys(self._parts.ring, purpose=NAMED_PURPOSE).seal(name, new_key())
+            sealed = OpenedKeys(self._dr.ring, purpose=NAMED_PURPOSE).seal(name, new_key())
             yield CreateNamedKey(name=name, sealed_key=sealed)
-        if self.is_new(row) and standing is not Standing.ENABLED:
-            yield SetNamedKeyState(name=name, standing=standing)
+        if self.is_new(row) and status is not Standing.ENABLED:
+            yield SetNamedKeyState(name=name, standing=status)
 
     def bucket(self, saved: SavedBucket, *, owner_known: bool = False) -> Iterator[ControlCommand]:
         name = self._spec.bucket_for(saved.name)
@@ -170,7 +170,7 @@ class Settings:
 
     def _kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
         if new:
-            if self._source.view.manifest.cluster == self._parts.cluster:
+            if self._source.view.manifest.cluster == self._dr.cluster:
                 yield REPLICATION  # first, since it may say that the objects must stay in some regions
             elif REPLICATION in documents:
                 self.notes.append(f"bucket {name} comes without its replication settings, which name other regions")
@@ -188,7 +188,7 @@ class Settings:
         """Returns the profile, or the automatic one where the devices here are too few for it."""
         try:
             if policy.profile not in {"", AUTO}:
-                self._parts.objects.blocks.validate(policy)
+                self._dr.objects.blocks.validate(policy)
         except InvalidArgument:
             self.notes.append(f"{what} falls back to the profile {AUTO}: {policy.profile} does not fit this cluster")
             return AUTO
@@ -219,10 +219,10 @@ class Settings:
 
     def _change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
-        yield from commands_for(change, self._parts.meta.version(CONTROL_GROUP)) if edits else ()
+        yield from commands_for(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
 
     def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
-        row, ring = self._view.user(user.name), self._parts.ring.for_purpose(access_keys.PURPOSE)
+        row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
         if self._differs(user):
             self.notes.append(f"user {user.name} has other rights here, so its access keys do not come back")
             return
@@ -242,7 +242,7 @@ class Settings:
     def _tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
         users = {"", *(user.name for user in control.users if not self._differs(user))}
         for row in control.tokens:
-            if row.user in users and row.expires_unix_ms > self._parts.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
+            if row.user in users and row.expires_unix_ms > self._dr.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
                 yield CreateApiToken(
                     token=row.token,
                     name=row.name,
@@ -259,9 +259,9 @@ class Settings:
         return row is not None and not self.is_new(row) and (row.admin, row.standing) != (user.admin, user.standing)
 
 
-def remote_command(parts: DrContext, saved: SavedRemote) -> SetRemote:
+def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:
     """Returns the command that makes a saved remote known, with its keys sealed for this cluster."""
-    row, ring = saved.row, parts.ring.for_purpose(remote_keys.PURPOSE)
+    row, ring = saved.row, dr.ring.for_purpose(remote_keys.PURPOSE)
     return SetRemote(
         name=row.name,
         endpoint=row.endpoint,

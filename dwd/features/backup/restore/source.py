@@ -52,13 +52,13 @@ class Source:
     """One restore, on any node. A plan has the job 0. `started` is when its first attempt was asked for."""
 
     def __init__(
-        self, parts: DrContext, spec: RestoreSpec, view: View, *, job: JobId, started: Stamp, earlier: Earlier
+        self, dr: DrContext, spec: RestoreSpec, view: View, *, job: JobId, started: Stamp, earlier: Earlier
     ) -> None:
-        self.parts, self.spec, self.view = parts, spec, view
+        self.dr, self.spec, self.view = dr, spec, view
         self.job, self.earlier = job, earlier
         self.started = self.earlier.started or started
         self._asked = started
-        self.keys = ObjectKeys(parts.ring, _EvenDisabled(parts.meta.view))
+        self.keys = ObjectKeys(dr.ring, _EvenDisabled(dr.meta.view))
         self._owners: dict[str, str] | None = None
 
     def was_running(self, at: Stamp) -> bool:
@@ -87,7 +87,7 @@ class Source:
         batch: list[Item] = []
         place, weight, size = None, 0, 0
         async for item in self._items(after):
-            here, more = (item.bucket, self.parts.meta.view.group_of(item.bucket, item.slot.key)), item.weight
+            here, more = (item.bucket, self.dr.meta.view.group_of(item.bucket, item.slot.key)), item.weight
             full = len(batch) == PLACEMENTS_MAX or weight + more > COMMAND_BYTES or size >= BATCH_OBJECT_BYTES
             # Ending early with a key keeps its versions in one command, and lets the cursor move.
             enough = max(len(batch) / PLACEMENTS_MAX, weight / COMMAND_BYTES, size / BATCH_OBJECT_BYTES) > 3 / 4
@@ -121,7 +121,7 @@ class Source:
         found: list[InspectedVersion] = []
         while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
             query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
-            answer = await self.parts.meta.following(partial(self._ask_first, query), deadline=self.parts.deadline())
+            answer = await self.dr.meta.following(partial(self._ask_first, query), deadline=self.dr.deadline())
             if self.job and not answer.watching:
                 raise Conflict(NO_TRACKER, "the restore has ended in a shard", hint="start it again")
             found += answer.found
@@ -129,10 +129,10 @@ class Source:
 
     async def _ask_first(self, query: InspectVersions) -> InspectionAnswer:
         """Asks the shard of the first key about its own keys. A split may have cut the batch since it was made."""
-        group_of = partial(self.parts.meta.view.group_of, query.bucket)
+        group_of = partial(self.dr.meta.view.group_of, query.bucket)
         group = group_of(query.sought[0].slot.key)
         own = tuple(takewhile(lambda one: group_of(one.slot.key) == group, query.sought))
-        return await self.parts.meta.read_group(group, replace(query, sought=own), deadline=self.parts.deadline())
+        return await self.dr.meta.read_group(group, replace(query, sought=own), deadline=self.dr.deadline())
 
     def hidden_by(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
         """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""

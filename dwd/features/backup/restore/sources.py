@@ -27,14 +27,14 @@ BLOCK_BYTES_MAX = 32 * MIB
 class Sources:
     """One a node. `budget` bounds the blocks that its restores hold in memory."""
 
-    def __init__(self, parts: DrContext) -> None:
-        self.parts = parts
-        self.budget = ByteBudget(parts.clock, BLOCK_BYTES_MAX, name="blocks being restored")
+    def __init__(self, dr: DrContext) -> None:
+        self.dr = dr
+        self.budget = ByteBudget(dr.clock, BLOCK_BYTES_MAX, name="blocks being restored")
         self._opened: dict[tuple[JobId, bool], asyncio.Task[Source | DwError]] = {}
         """By job, and by whether the job has chosen that state."""
 
     async def reader(self, repo: str) -> Reader:
-        return Reader(await open_named(self.parts, repo))
+        return Reader(await open_named(self.dr, repo))
 
     async def of(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source. Opening may take longer than a request waits, and goes on without it."""
@@ -42,7 +42,7 @@ class Sources:
 
     async def state(self, job: JobId, arguments: Mapping[str, str]) -> View:
         """Returns the state that a job chose, or else the one that it would choose. Raises as `open` does."""
-        row = self.parts.meta.view.job(job)
+        row = self.dr.meta.view.job(job)
         if row is None or row.over or row.step_name != BEGIN:  # that step chooses anew if it is repeated
             with suppress(NotFound):
                 return (await self.of(job, arguments)).view
@@ -52,13 +52,13 @@ class Sources:
         """Opens the state that a restore chose. Raises what reading the repository raises."""
         reader, spec = await self.reader(record.repo), parse_spec(arguments)
         view = await reader.view(await reader.manifest(record.backup), record.recovered)
-        return Source(self.parts, spec, view, job=record.job, started=record.started, earlier=record.earlier)
+        return Source(self.dr, spec, view, job=record.job, started=record.started, earlier=record.earlier)
 
     def forget_ended(self) -> None:
         """Lets go of the sources of jobs that are over, except those of the last unfinished restores."""
         if self._opened:
-            unfinished = sorted(one.job for one in outstanding(self.parts))[-RESTORES_MAX:]
-            needed = {*unfinished, *(row.job for row in self.parts.meta.view.live_jobs())}
+            unfinished = sorted(one.job for one in outstanding(self.dr))[-RESTORES_MAX:]
+            needed = {*unfinished, *(row.job for row in self.dr.meta.view.live_jobs())}
             self._opened = {key: task for key, task in self._opened.items() if key[0] in needed or not task.done()}
 
     def forget(self, job: JobId) -> None:
@@ -67,7 +67,7 @@ class Sources:
     async def _kept(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source:
         if (job, chosen) not in self._opened:
             opening = self._open(job, arguments, chosen=chosen)
-            self._opened[job, chosen] = self.parts.objects.tasks.spawn(opening, name="restore")
+            self._opened[job, chosen] = self.dr.objects.tasks.spawn(opening, name="restore")
         found = await asyncio.shield(self._opened[job, chosen])
         if isinstance(found, DwError):
             raise found
@@ -78,8 +78,8 @@ class Sources:
             if not chosen:
                 spec = parse_spec(arguments)
                 view = await requested_view(await self.reader(spec.repo), spec)
-                return Source(self.parts, spec, view, job=JobId(0), started=FOR_EVER, earlier=Earlier())
-            source = await self.open(await record_of(self.parts, job), arguments)
+                return Source(self.dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=Earlier())
+            source = await self.open(await record_of(self.dr, job), arguments)
         except DwError as error:
             self._opened.pop((job, chosen), None)
             return error

@@ -47,7 +47,7 @@ class RestoreVerifier:
 
     def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget
-        self._parts = source.parts
+        self._dr = source.dr
         self._repaired = 0
         self.deleted: list[Item] = []
 
@@ -119,7 +119,7 @@ class RestoreVerifier:
         raise _unproven(item, what)
 
     def _may_repair(self, there: InspectedVersion) -> bool:
-        return there.earlier and self._parts.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
+        return there.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
 
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
         """Writes the saved bytes under the row as it is now, with its tags and its lock, and reads them back."""
@@ -155,7 +155,7 @@ class RestoreVerifier:
             if page[-1].end >= content.size:
                 break
             query = GetObject(bucket=row.name, key=key, version=there.name, offset=page[-1].end, limit=BLOCKS_A_LOOK)
-            page = (await self._parts.meta.read(query, deadline=self._parts.deadline())).blocks
+            page = (await self._dr.meta.read(query, deadline=self._dr.deadline())).blocks
         return SavedVersion(
             name=item.saved.name,
             content=payload_codec.bare_content(keys, row, key, content),
@@ -164,9 +164,9 @@ class RestoreVerifier:
         )
 
     async def _block(self, placed: PlacedBlock) -> SavedBlock:
-        parts = self._parts
-        async with self._budget.holding(placed.content.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
-            piece = await payload_codec.read_extent(parts.objects, placed, deadline=parts.deadline(BLOCK_SECONDS))
+        dr = self._dr
+        async with self._budget.holding(placed.content.length, deadline=dr.deadline(ROOM_SECONDS), line=self):
+            piece = await payload_codec.read_extent(dr.objects, placed, deadline=dr.deadline(BLOCK_SECONDS))
             return SavedBlock(
                 blob=b"",
                 length=len(piece.data),

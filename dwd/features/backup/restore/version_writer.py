@@ -47,7 +47,7 @@ class VersionWriter:
 
     def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
-        self._parts = source.parts
+        self._dr = source.dr
         self._unnamed: set[StoredBlock] = set()
 
     async def fill(self, items: Sequence[Item]) -> None:
@@ -87,7 +87,7 @@ class VersionWriter:
             await self._name(due[0][0], command, {one.block for one in placements if one.block})
         finally:
             if self._unnamed:
-                self._parts.objects.blocks.discard(list(self._unnamed))
+                self._dr.objects.blocks.discard(list(self._unnamed))
                 self._unnamed.clear()
 
     async def _placement(self, item: Item, over: int) -> VersionPlacement:
@@ -106,7 +106,7 @@ class VersionWriter:
         job, row = self._source.job, self._row
         dot = staging_dot(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
-        arrived = await self._parts.meta.read_group(self._group(item), query, deadline=self._parts.deadline())
+        arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
         left = (one for one in laid_out(item.saved) if one[0] >= arrived.offset)
         stored: dict[int, StoredBlock] = {}
 
@@ -131,12 +131,10 @@ class VersionWriter:
                 await self._name(item, StageSaved(job=job, piece=piece), {piece.block})
 
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
-        parts = self._parts
-        async with self._budget.holding(block.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
+        dr = self._dr
+        async with self._budget.holding(block.length, deadline=dr.deadline(ROOM_SECONDS), line=self):
             piece = await fetch(self._source, block)
-            stored = await payload_codec.store_piece(
-                parts.objects, target, piece, deadline=parts.deadline(BLOCK_SECONDS)
-            )
+            stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
             self._unnamed.add(stored)
         return stored
 
@@ -153,7 +151,7 @@ class VersionWriter:
             raise
 
     def _group(self, item: Item) -> GroupId:
-        return self._parts.meta.view.group_of(item.bucket, item.slot.key)
+        return self._dr.meta.view.group_of(item.bucket, item.slot.key)
 
 
 def own_form(source: Source, row: BucketRow, item: Item) -> tuple[Content, bytes | None]:

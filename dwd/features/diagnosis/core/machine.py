@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 
 from dwd.base.machine import Listener
 
+FULL_CRITICAL = 0.95
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:

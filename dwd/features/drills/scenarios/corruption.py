@@ -21,8 +21,8 @@ _SAMPLE = slice(1_000, 1_032)
 class Corruption:
     """Implements `Scenario`."""
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
-        del order
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
+        del spec
         does = f"in a scratch node with 3 devices and test objects, a byte is flipped in each of {DAMAGED} fragments"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=2 * DAEMON_BYTES)
 

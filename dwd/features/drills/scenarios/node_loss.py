@@ -24,8 +24,8 @@ OBJECTS = 16
 class KilledNode:
     """Implements `Scenario`."""
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
-        del order
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
+        del spec
         does = "in a scratch cluster of 3 nodes with test objects, one node is killed and its data rebuilt"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
@@ -53,35 +53,35 @@ class KilledNode:
 class DrainedNode:
     """Implements `Scenario`. The plan of the drain judges whether the cluster can spare the node."""
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
-        for row in self._parts.meta.view.topology().nodes:
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
+        for row in self._dr.meta.view.topology().nodes:
             if row.standing is not NodeStanding.ACTIVE:
                 message = f"node {row.name} is out of service already"
                 raise SafetyRefused("drill.tolerance", message, hint="undrain or remove it first")
         try:
-            plan, _ = await self._parts.jobs.plan("node.drain", {"node": order.node}, force=False)
+            plan, _ = await self._dr.jobs.plan("node.drain", {"node": spec.node}, force=False)
         except SafetyRefused as error:
-            message = f"the cluster cannot spare {order.node}: {error.message}"
+            message = f"the cluster cannot spare {spec.node}: {error.message}"
             raise SafetyRefused("drill.tolerance", message, hint="add nodes, or leave out --node") from error
-        does = f"node {order.node} of THIS cluster is drained of votes and data, then taken back; its daemon runs on"
+        does = f"node {spec.node} of THIS cluster is drained of votes and data, then taken back; its daemon runs on"
         return DrillPlan(scope=(does, *plan.lines, *plan.warnings))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         del scratch
-        parts, job = self._parts, drill.job
-        node = node_named(parts.meta.view.topology(), drill.order.node)
+        dr, job = self._dr, drill.job
+        node = node_named(dr.meta.view.topology(), drill.spec.node)
         injection = Injection(job=job.id, what=f"node {node.name} is out of service", node=node.node)
-        await injections(parts).put(drill.report.job, injection, fence=job.fence)
+        await injections(dr).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"the drain of node {node.name} of this cluster was ordered")
         drill.declare()
-        await run_child(parts, job, "node.drain", {"node": node.name})
+        await run_child(dr, job, "node.drain", {"node": node.name})
         await drill.note(f"{node.name} holds no vote and no data")
-        tally = json.loads((await run_child(parts, job, "cluster.verify", {})).result)
-        check_recount(drill, tally)
+        counts = json.loads((await run_child(dr, job, "cluster.verify", {})).result)
+        check_recount(drill, counts)
         drill.recovered("from the start of the drain until redundancy was recounted without the node")
-        if not tally["blocks_unreadable"]:
+        if not counts["blocks_unreadable"]:
             drill.lost(0, "the recount found no unreadable block")
         await drill.note("redundancy was recounted from the devices")

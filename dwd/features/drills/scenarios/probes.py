@@ -22,7 +22,7 @@ class Probes:
 
     def __init__(self, drill: DrillRun, size: int) -> None:
         self._drill, self._size = drill, size
-        self._began = drill.parts.clock.unix_ms()
+        self._began = drill.dr.clock.unix_ms()
         self.acknowledged: list[int] = []
 
     def body(self, number: int) -> bytes:
@@ -33,7 +33,7 @@ class Probes:
         numbers = range(len(self.acknowledged), len(self.acknowledged) + count)
         for number in numbers:
             await self._drill.until("writes", partial(bucket.put, str(number), GivenBody(self.body(number))))
-            self.acknowledged.append(self._drill.parts.clock.unix_ms())
+            self.acknowledged.append(self._drill.dr.clock.unix_ms())
         return numbers
 
     async def missing(self, bucket: RemoteBucket) -> list[int]:
@@ -76,11 +76,11 @@ async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
         return b"".join([bytes(chunk) async for chunk in chunks])
 
 
-def check_recount(drill: DrillRun, tally: Mapping[str, int]) -> None:
+def check_recount(drill: DrillRun, counts: Mapping[str, int]) -> None:
     """Adds the result of the job `cluster.verify` to the proof."""
     evidence = "{fragments_found} of {fragments_expected} fragments of {blocks_done} blocks found, {fragments_bad} bad"
-    drill.check("the devices hold every block with full redundancy", is_whole(tally), evidence.format_map(tally))
+    drill.check("the devices hold every block with full redundancy", is_whole(counts), evidence.format_map(counts))
 
 
-def is_whole(tally: Mapping[str, int]) -> bool:
-    return not (tally["blocks_degraded"] or tally["blocks_unreadable"] or tally["blocks_unknown"])
+def is_whole(counts: Mapping[str, int]) -> bool:
+    return not (counts["blocks_degraded"] or counts["blocks_unreadable"] or counts["blocks_unknown"])

@@ -22,20 +22,20 @@ SETTLED, LATE = 8, 3
 class QuorumLoss:
     """Implements `Scenario`. Its objects are small enough to live in metadata."""
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
         holds, repo, size = "it holds test objects only; --repo makes it a copy of this cluster", "", 0
-        if order.repo or order.policy:
-            repo, size = await survey(self._parts, order)
+        if spec.repo or spec.policy:
+            repo, size = await survey(self._dr, spec)
             holds = f"it is a copy, restored from the newest backup in repository {repo}"
         does = "in a scratch cluster of 3 nodes, 2 are killed and the last is recovered"
         return DrillPlan(scope=(does, holds, UNTOUCHED), scratch_bytes=3 * (DAEMON_BYTES + size), repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         await drill.job.report(blocker="a scratch cluster")
-        if drill.order.repo:
+        if drill.spec.repo:
             await restore_into(drill, scratch, nodes=3)
         else:
             await scratch.up("--nodes", "3")

@@ -28,8 +28,8 @@ _FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason
 class CutRegion:
     """Implements `Scenario`."""
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
-        del order
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
+        del spec
         does = "in a scratch federation of 2 regions and a witness, one region is cut off, failed over and failed back"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
@@ -53,7 +53,7 @@ class CutRegion:
             await (east if region == "east" else west).put("client", GivenBody(probes.body(0)))
             return region
 
-        client = Client(drill.parts.clock, write)
+        client = Client(drill.dr.clock, write)
         async with meanwhile(balancer.run(), client.run()):
             await drill.until("a client's write in east", partial(client.is_served_by, "east"))
             lost = await self._lose_east(drill, scratch, probes, unsent)
@@ -101,60 +101,60 @@ class CutRegion:
 class PlannedMove:
     """Implements `Scenario`. It runs in the region that takes the clients, where it can see writes being accepted."""
 
-    def __init__(self, parts: DrContext, failover: FailoverContext) -> None:
-        self._parts, self._failover = parts, failover
+    def __init__(self, dr: DrContext, failover: FailoverContext) -> None:
+        self._dr, self._failover = dr, failover
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
         matrix = await self._failover.matrix()
         own = matrix.federation.own.name
-        if order.region == own:
+        if spec.region == own:
             raise SafetyRefused("drill.own_region", f"this is {own}", hint="run it in the region that takes over")
         for region in matrix.federation.charter.members():
             health, evidence = matrix.health(region)
             if health is not Health.HEALTHY or region.successor:
                 message = f"region {region.name}: {'; '.join(evidence) or 'it is failed over already'}"
                 raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
-        if not (await Canaries(self._parts).notes()).every_seconds:
+        if not (await Canaries(self._dr).notes()).every_seconds:
             raise SafetyRefused("drill.no_canaries", "canaries are off", hint="run `dwctl drill canary on` first")
-        plan, _ = await self._parts.jobs.plan("region.failover", {"region": order.region, "to": own}, force=False)
-        does = f"the REAL clients of {order.region} are moved to {own} by a planned failover, and back"
+        plan, _ = await self._dr.jobs.plan("region.failover", {"region": spec.region, "to": own}, force=False)
+        does = f"the REAL clients of {spec.region} are moved to {own} by a planned failover, and back"
         return DrillPlan(scope=(does, *plan.lines, f"for the failback {own} holds writes likewise"))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         del scratch
-        own, canaries = (await self._failover.matrix()).federation.own.name, Canaries(self._parts)
+        own, canaries = (await self._failover.matrix()).federation.own.name, Canaries(self._dr)
 
         async def write() -> str:
-            await canaries.put(f"{self._parts.cluster}/client", b"")
+            await canaries.put(f"{self._dr.cluster}/client", b"")
             return own
 
-        client = Client(self._parts.clock, write)
+        client = Client(self._dr.clock, write)
         async with meanwhile(client.run()):
             await self._move(drill, own)
             await drill.until(f"a client's write in {own}", partial(client.is_served_by, own))
-            _take_gap(drill, client, f"a client that stays in {own}; the clients of {drill.order.region} were not seen")
+            _take_gap(drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not seen")
 
     async def _move(self, drill: DrillRun, own: str) -> None:
-        parts, job, region, canaries = self._parts, drill.job, drill.order.region, Canaries(self._parts)
+        dr, job, region, canaries = self._dr, drill.job, drill.spec.region, Canaries(self._dr)
         injection = Injection(job=job.id, what=f"the clients of {region} are moved", region=region)
-        await injections(parts).put(drill.report.job, injection, fence=job.fence)
+        await injections(dr).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"a planned failover of the real region {region} to {own} was ordered")
         drill.declare()
-        moved = await run_child(parts, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
+        moved = await run_child(dr, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
         await drill.note(moved.result)
         await canaries.write(notes := await canaries.notes())
         drill.check("the other region takes writes", True, f"{own} acknowledged canary {notes.count}")
         drill.recovered("from the order until the switch was in force and a canary was acknowledged")
         drill.lost(0, "the failover switches only when the source reports nothing unsent; no object was compared")
-        back = await run_child(parts, job, "region.failback", {"region": region, "reason": "drill"})
+        back = await run_child(dr, job, "region.failback", {"region": region, "reason": "drill"})
         home = not (await self._failover.charter()).named(region).successor
         drill.check("the region has its clients back", home, back.result)
         await drill.note(f"{region} was failed back")
 
 
 def _take_gap(drill: DrillRun, client: Client, who: str) -> None:
-    tally = f"{client.failures} of {client.writes} writes failed"
-    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write at {who}; {tally}")
+    counts = f"{client.failures} of {client.writes} writes failed"
+    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write at {who}; {counts}")
 
 
 def _knows_lag(health: Any) -> bool:

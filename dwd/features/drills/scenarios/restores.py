@@ -27,17 +27,17 @@ KEY_LOSS = "key-loss"
 class Restore:
     """Implements `Scenario`."""
 
-    def __init__(self, parts: DrContext) -> None:
-        self._parts = parts
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
 
-    async def outline(self, order: DrillSpec) -> DrillPlan:
-        repo, size = await survey(self._parts, order)
+    async def outline(self, spec: DrillSpec) -> DrillPlan:
+        repo, size = await survey(self._dr, spec)
         what, key = "the newest backup", "the key that this cluster keeps"
-        if order.scenario == KEY_LOSS:
+        if spec.scenario == KEY_LOSS:
             key = "an escrow identity alone"
-        elif order.scenario == POINT_IN_TIME:
-            what = f"the state of {order.at}" if parse_at(order.at) else "the newest archived state"
-            if not (await canaries.Canaries(self._parts).notes()).count:
+        elif spec.scenario == POINT_IN_TIME:
+            what = f"the state of {spec.at}" if parse_at(spec.at) else "the newest archived state"
+            if not (await canaries.Canaries(self._dr).notes()).count:
                 hint = "run `dwctl drill canary on`, and let some be archived"
                 raise Conflict("drill.no_canaries", "there is no canary to judge a point in time by", hint=hint)
         does = f"{what} in repository {repo} is restored into a scratch node, with {key}"
@@ -46,11 +46,11 @@ class Restore:
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         drill.declare()
-        asked = parse_at(drill.order.at)
-        disaster_ms = stamp_ms(asked) if asked else self._parts.clock.unix_ms()
-        identity = await self._escrow(drill) if drill.order.scenario == KEY_LOSS else None
+        asked = parse_at(drill.spec.at)
+        disaster_ms = stamp_ms(asked) if asked else self._dr.clock.unix_ms()
+        identity = await self._escrow(drill) if drill.spec.scenario == KEY_LOSS else None
         source = await restore_into(drill, scratch, identity=identity)
-        own = source.manifest.scope if source.manifest.cluster == self._parts.cluster else None
+        own = source.manifest.scope if source.manifest.cluster == self._dr.cluster else None
         restored = scratch.bucket(canaries.BUCKET)
         await judge_canaries(drill, restored, own, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
         name = await new_bucket(drill, scratch)
@@ -62,7 +62,7 @@ class Restore:
 
     async def _escrow(self, drill: DrillRun) -> Identity:
         identity = parse_identity((await borrow(drill)).decode(errors="replace"))
-        recipients = (await open_named(self._parts, drill.order.repo)).config.recipients
+        recipients = (await open_named(self._dr, drill.spec.repo)).config.recipients
         if not any(one.escrow and one.recipient == identity.recipient for one in recipients):
             raise PermissionDenied("drill.not_escrow", f"{identity.recipient} is no escrow recipient of the repository")
         await drill.note(f"an operator gave the escrow identity of {identity.recipient}")
@@ -73,14 +73,14 @@ async def judge_canaries(
     drill: DrillRun, restored: RemoteBucket, scope: Scope | None, *, restored_ms: int, disaster_ms: int
 ) -> None:
     """Holds restored canaries against the notes, and takes the RPO. `scope` is None for another cluster's backup."""
-    record = canaries.Canaries(drill.parts)
+    record = canaries.Canaries(drill.dr)
     drill.lost(
         disaster_ms - restored_ms, "the age of the restored state by its own stamp, without an independent record"
     )
     due = await record.newest_before(restored_ms) if scope and scope.covers(canaries.BUCKET, "") else None
     claim = "the canaries are as the independent record has them at that moment"
     if due is None:
-        if drill.order.scenario == POINT_IN_TIME:
+        if drill.spec.scenario == POINT_IN_TIME:
             drill.check(claim, False, f"none is noted before it, or the policy leaves out {canaries.BUCKET}")
         return
     newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])

@@ -37,23 +37,23 @@ class Source:
     stamp: Stamp
 
 
-async def survey(parts: DrContext, order: DrillSpec) -> tuple[str, int]:
+async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
     """Returns the repository, and the bytes that one copy needs. Raises NotFound, InvalidArgument.
 
     A repository that is damaged or out of reach is no reason to refuse. The drill is to fail, and report it.
     """
-    names = [order.repo] if order.repo else [kept.name async for kept in repos(parts).each()]
+    names = [spec.repo] if spec.repo else [kept.name async for kept in repos(dr).each()]
     if len(names) != 1:
         hint = "name one with --repo" if names else "add one with `dwctl backup repo add`"
         raise InvalidArgument("drill.repository", f"there are {len(names)} repositories", hint=hint)
-    repo = await require_repo(parts, names[0])
-    if order.scenario == POINT_IN_TIME and not order.at and not repo.value.read_only:
-        fitting = [kept.value async for kept in policies(parts).each() if order.policy in {"", kept.name}]
+    repo = await require_repo(dr, names[0])
+    if spec.scenario == POINT_IN_TIME and not spec.at and not repo.value.read_only:
+        fitting = [kept.value async for kept in policies(dr).each() if spec.policy in {"", kept.name}]
         if not any(one.continuous and one.repo == repo.name for one in fitting):
             hint = "see --continuous of `dwctl backup policy set`"
             raise InvalidArgument("drill.not_continuous", f"no such policy archives to {repo.name}", hint=hint)
     try:
-        manifest = (await source_of(parts, repo.name, order)).manifest
+        manifest = (await source_of(dr, repo.name, spec)).manifest
     except DwError as error:
         if error.code in _WRONG_WISHES:
             raise
@@ -61,19 +61,19 @@ async def survey(parts: DrContext, order: DrillSpec) -> tuple[str, int]:
     return repo.name, manifest.object_bytes + manifest.versions * VERSION_BYTES
 
 
-async def source_of(parts: DrContext, repo: str, order: DrillSpec) -> Source:
+async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
     """Prefers a backup of the whole cluster. Raises DwError also where control knows a newer one that is gone."""
-    reader = Reader(await open_named(parts, repo))
-    if (stamp := parse_at(order.at)) is not None:
-        return Source(manifest=(await reader.view_at(stamp, policy=order.policy)).manifest, stamp=stamp)
-    if order.scenario == POINT_IN_TIME:
-        manifest, reach = await reader.latest(policy=order.policy)
+    reader = Reader(await open_named(dr, repo))
+    if (stamp := parse_at(spec.at)) is not None:
+        return Source(manifest=(await reader.view_at(stamp, policy=spec.policy)).manifest, stamp=stamp)
+    if spec.scenario == POINT_IN_TIME:
+        manifest, reach = await reader.latest(policy=spec.policy)
         whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time names all of its millisecond
         return Source(manifest=manifest, stamp=max(manifest.cut, whole_ms))
-    taken = {kept.value.policy: kept.value.backup async for kept in runs(parts, repo).each()}
-    manifests = await reader.manifests(order.policy)
+    taken = {kept.value.policy: kept.value.backup async for kept in runs(dr, repo).each()}
+    manifests = await reader.manifests(spec.policy)
     for policy, number in taken.items():
-        if order.policy in {"", policy} and not any(one.policy == policy and one.number >= number for one in manifests):
+        if spec.policy in {"", policy} and not any(one.policy == policy and one.number >= number for one in manifests):
             message = f"backup b{number}, the newest of policy {policy}, is missing or damaged"
             raise DwError("drill.backup_lost", message, hint=f"run `dwctl backup verify {repo}`")
     if not manifests:
@@ -86,8 +86,8 @@ async def restore_into(
     drill: DrillRun, scratch: ScratchCluster, *, nodes: int = 1, identity: Identity | None = None
 ) -> Source:
     """Restores, and adds the proof. Without `identity` the cluster's own copy of the repository's key is used."""
-    parts, name = drill.parts, drill.order.repo
-    source, repo = await source_of(parts, name, drill.order), await require_repo(parts, name)
+    dr, name = drill.dr, drill.spec.repo
+    source, repo = await source_of(dr, name, drill.spec), await require_repo(dr, name)
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
     chosen = f"backup {manifest.id} of {scope}{', with the archive behind it,' if replays else ''}"
@@ -95,9 +95,9 @@ async def restore_into(
     which = (
         (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
     )
-    location, variables = await _way_to(parts, repo.value.location, scratch.root.parent)
+    location, variables = await _way_to(dr, repo.value.location, scratch.root.parent)
     with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
-        memory.write((identity or Identity(secret=repos(parts).secret(repo))).text().encode())
+        memory.write((identity or Identity(secret=repos(dr).secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
         await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
     proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
@@ -115,13 +115,13 @@ async def restore_into(
     return source
 
 
-async def _way_to(parts: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
+async def _way_to(dr: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
     """Returns a location and an environment by which a process without a cluster reaches the repository."""
     if location.startswith("/"):
         return location, {}
     remote, _, path = location.partition(":")
-    row = parts.remotes.row(remote)
-    keys, bundle = await parts.remotes.credentials(row).keys(), folder / "authority.pem"
+    row = dr.remotes.row(remote)
+    keys, bundle = await dr.remotes.credentials(row).keys(), folder / "authority.pem"
     await asyncio.to_thread(write_private, bundle, row.authority)
     return f"s3://{path}", {
         "AWS_ACCESS_KEY_ID": keys.access_key,

@@ -56,17 +56,17 @@ def known_verbs() -> Verbs:
 
 def linted(choice: pb.RunbookChoice) -> pb.RunbookInfo:
     """Describes the runbook, or lists its problems. Raises NotFound."""
-    book, problems = lint(source := chosen_source(choice), known_verbs())
-    if book is None:
+    runbook, problems = lint(source := chosen_source(choice), known_verbs())
+    if runbook is None:
         return pb.RunbookInfo(problems=[pb.RunbookProblem(line=one.line, message=one.message) for one in problems])
-    return info_of(book, source)
+    return info_of(runbook, source)
 
 
 def chosen_source(choice: pb.RunbookChoice) -> str:
     return source_of(choice.name) if choice.name else choice.source
 
 
-def info_of(book: Runbook, source: str = "") -> pb.RunbookInfo:
+def info_of(runbook: Runbook, source: str = "") -> pb.RunbookInfo:
     parameters = [
         pb.RunbookParameter(
             name=one.name,
@@ -76,14 +76,14 @@ def info_of(book: Runbook, source: str = "") -> pb.RunbookInfo:
             is_secret=one.secret,
             default_value=as_text(one.default),
         )
-        for one in book.parameters
+        for one in runbook.parameters
     ]
     return pb.RunbookInfo(
-        name=book.name,
-        summary=book.summary,
-        description=book.description,
+        name=runbook.name,
+        summary=runbook.summary,
+        description=runbook.description,
         parameters=parameters,
-        outline=_outline(book.steps, "", ""),
+        outline=_outline(runbook.steps, "", ""),
         source=source,
     )
 

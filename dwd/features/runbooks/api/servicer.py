@@ -45,10 +45,8 @@ _log = structlog.get_logger("dwd.admin")
 
 
 class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, self._runbooks = context, runbook_context(context)
         self._readers = asyncio.Semaphore(READERS_MAX)
         self._shipped: list[pb.RunbookInfo] = []
         """They never change, and reading all of them takes longer than a page of the console may."""
@@ -56,7 +54,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
         if not self._shipped:
             async with self._readers:
-                self._shipped = [info_of(await load(runbook_context(self._context), one)) for one in shipped().values()]
+                self._shipped = [info_of(await load(self._runbooks, one)) for one in shipped().values()]
         return pb.ListRunbooksReply(runbooks=self._shipped)
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
@@ -64,33 +62,33 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             return await in_pool(linted, request)
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
-        parts, peer = runbook_context(self._context), peer_of(context)
+        runbooks, peer = self._runbooks, peer_of(context)
         # Control is not asked, so that a dry run works without a quorum.
         actor = Actor(
-            name=str(peer), role=self._context.role_of(peer), person=person_behind(parts.meta.view, str(peer))
+            name=str(peer), role=self._context.role_of(peer), person=person_behind(runbooks.meta.view, str(peer))
         )
         async with self._readers:
-            book, run, secrets = await self._ordered(request, actor)
-            rehearsal = DryRun(parts, self._context.regions.webhooks, actor, secrets)
-            entries, failure = await rehearsal.of(book, run.parameters)
+            runbook, run, secrets = await self._ordered(request, actor)
+            rehearsal = DryRun(runbooks, self._context.regions.webhooks, actor, secrets)
+            entries, failure = await rehearsal.of(runbook, run.parameters)
         found = _run(run, None)
         found.state, found.outcome = "failed" if failure else "done", failure
         found.steps.extend(_steps(entries, "", detailed=True))
         return found
 
     async def StartRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
-        parts = runbook_context(self._context)
-        book, run, secrets = await self._ordered(request, await parts.admin.identify(str(peer_of(context))))
-        if book.has_scripts and not request.allow_scripts:
-            message = f"{book.name} runs scripts on your machine"
+        runbooks = self._runbooks
+        runbook, run, secrets = await self._ordered(request, await runbooks.admin.identify(str(peer_of(context))))
+        if runbook.has_scripts and not request.allow_scripts:
+            message = f"{runbook.name} runs scripts on your machine"
             raise SafetyRefused("runbook.scripts", message, hint="read them, then say --allow-scripts")
-        job = await Journal(parts).start(run, secrets)
+        job = await Journal(runbooks).start(run, secrets)
         return pb.RunbookRun(job=job_name(job), runbook=run.runbook, state="queued", started_by=run.starter.name)
 
     async def ListRunbookRuns(self, request: pb.ListRunbookRunsRequest, context: Context) -> pb.ListRunbookRunsReply:
         found = [
             _run(run, None if run.state else await self._row(run.job))
-            async for kept in Journal(runbook_context(self._context)).runs.each()
+            async for kept in Journal(self._runbooks).runs.each()
             if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
         if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
@@ -98,7 +96,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return pb.ListRunbookRunsReply(runs=found[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
-        journal, job = Journal(runbook_context(self._context)), parse_job_name(request.job)
+        journal, job = Journal(self._runbooks), parse_job_name(request.job)
         row, kept = await self._row(job), await journal.runs.find(key_of(job))
         if kept is None:
             if row is None:
@@ -116,14 +114,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return found
 
     async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._say(request, context, replies.APPROVAL, replies.approved), request.job)
+        return _step(await self._reply(request, context, replies.APPROVAL, replies.approved), request.job)
 
     async def AnswerRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._say(request, context, replies.ANSWER, replies.answered), request.job)
+        return _step(await self._reply(request, context, replies.ANSWER, replies.answered), request.job)
 
     async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
-        entry = await self._say(request, context, replies.SCRIPT, replies.claimed)
-        secrets = await Journal(runbook_context(self._context)).secrets(parse_job_name(request.job))
+        entry = await self._reply(request, context, replies.SCRIPT, replies.claimed)
+        secrets = await Journal(self._runbooks).secrets(parse_job_name(request.job))
         return pb.RunbookScript(
             script=entry.text,
             attempt=entry.tried_unix_ms,
@@ -132,22 +130,22 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         )
 
     async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._say(request, context, replies.SCRIPT, replies.reported), request.job)
+        return _step(await self._reply(request, context, replies.SCRIPT, replies.reported), request.job)
 
     async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._say(request, context, replies.SCRIPT, replies.abandoned), request.job)
+        return _step(await self._reply(request, context, replies.SCRIPT, replies.abandoned), request.job)
 
     async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
-        book = await load(runbook_context(self._context), source)
-        require_known_spellings(runbook_context(self._context), book, {})
-        values, secrets = bind(book, dict(request.parameters), dict(request.secrets))
-        name = book.name if shipped().get(book.name, source) == source else book.name + OWN_FILE
-        return book, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
+        runbook = await load(self._runbooks, source)
+        require_known_spellings(self._runbooks, runbook, {})
+        values, secrets = bind(runbook, dict(request.parameters), dict(request.secrets))
+        name = runbook.name if shipped().get(runbook.name, source) == source else runbook.name + OWN_FILE
+        return runbook, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
 
-    async def _say(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
-        parts, job = runbook_context(self._context), parse_job_name(word.job)
-        journal, row = Journal(parts), await self._row(job)
+    async def _reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
+        runbooks, job = self._runbooks, parse_job_name(word.job)
+        journal, row = Journal(runbooks), await self._row(job)
         if (kept := await journal.runs.find(key_of(job))) is None:
             raise _no_run(job)
         entries = await journal.entries(job)
@@ -160,9 +158,9 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         if rule is replies.claimed and row.state is JobState.PAUSED:
             raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"see `dwctl job resume {word.job}`")
         of_script = want == replies.SCRIPT
-        actor = await parts.admin.identify(str(peer_of(context)), since=row.created if of_script else None)
+        actor = await runbooks.admin.identify(str(peer_of(context)), since=row.created if of_script else None)
         text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
-        now, starter = parts.clock.unix_ms(), kept.value.starter
+        now, starter = runbooks.clock.unix_ms(), kept.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
         entry = await journal.amend(
             job, word.step or paths[0], lambda one: rule(replies.of_attempt(one, word.attempt), starter, actor, reply)

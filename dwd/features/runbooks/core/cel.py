@@ -30,7 +30,7 @@ BACKSLASHES_MAX = 12
 DEPTH_MAX = 130
 FUEL = 200_000
 ERROR_FUEL = 200
-BREATH_FUEL = 200
+YIELD_FUEL = 200
 PATTERN_BYTES_MAX = 128 * 1024
 """Bounds a compiled pattern. The library allows 8 MiB, and keeps 128 of them."""
 MATCHED_CHARACTERS_MAX = 8 * 1024
@@ -61,7 +61,7 @@ class _Fuel:
         self._left = FUEL
 
     def burn(self, fuel: int) -> None:
-        if self._left % BREATH_FUEL < fuel:
+        if self._left % YIELD_FUEL < fuel:
             YIELD_HOOK.get()()
         self._left -= fuel
         if self._left < 0:

@@ -124,15 +124,15 @@ def in_doubt(entry: Entry, why: str) -> Entry:
 class Interpreter:
     """Interprets one run. It remembers the values of expressions, which never change."""
 
-    def __init__(self, book: Runbook, parameters: Mapping[str, Any], *, run: str, by: str) -> None:
-        self._book = book
-        self._room = PLACES_MAX // max(1, _looped(book.steps))
+    def __init__(self, runbook: Runbook, parameters: Mapping[str, Any], *, run: str, by: str) -> None:
+        self._runbook = runbook
+        self._room = PLACES_MAX // max(1, _looped(runbook.steps))
         self._variables = {"params": parameters, "run": {"id": run, "by": by}}
         self._prepared: dict[str, Task] = {}
 
     def turn(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
         forward = _Walk(entries, self._prepared, mode)
-        failure = forward.sequence(self._book.steps, "", {**self._variables, "steps": {}}, self._room) or ""
+        failure = forward.sequence(self._runbook.steps, "", {**self._variables, "steps": {}}, self._room) or ""
         if forward.tasks or mode is Mode.REHEARSE or not (failure or mode is Mode.CANCEL):
             return Turn(tasks=tuple(forward.tasks), failure=failure)
         back, troubles = _Walk(entries, self._prepared, Mode.RUN), [*forward.foreign]

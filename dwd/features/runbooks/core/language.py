@@ -64,17 +64,17 @@ def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
     except InvalidArgument as error:
         return None, [Problem(line=int(str(error.fields["line"])), message=error.message)]
     reader = _Reader(verbs)
-    book = reader.runbook(root)
-    return None if reader.problems else book, sorted(reader.problems)[:PROBLEMS_MAX]
+    runbook = reader.runbook(root)
+    return None if reader.problems else runbook, sorted(reader.problems)[:PROBLEMS_MAX]
 
 
 def parse(source: str, verbs: Verbs) -> Runbook:
     """Raises InvalidArgument with the first problem."""
-    book, problems = lint(source, verbs)
-    if book is None:
+    runbook, problems = lint(source, verbs)
+    if runbook is None:
         message = f"line {problems[0].line}: {problems[0].message}"
         raise InvalidArgument("runbook.invalid", message, hint="`dwctl runbook lint` lists all problems")
-    return book
+    return runbook
 
 
 class _Reader:

@@ -16,24 +16,26 @@ TYPES: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "li
 BYTES_MAX = 8 * 1024
 
 
-def bind(book: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
+def bind(
+    runbook: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]
+) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the parameters as expressions see them, and the secrets by their handles. Raises InvalidArgument."""
     see = "`dwctl runbook show` lists the parameters"
-    if unknown := sorted({*given, *secrets} - {one.name for one in book.parameters}):
-        raise InvalidArgument("runbook.parameter", f"{book.name} has no parameter {unknown[0][:64]!r}", hint=see)
+    if unknown := sorted({*given, *secrets} - {one.name for one in runbook.parameters}):
+        raise InvalidArgument("runbook.parameter", f"{runbook.name} has no parameter {unknown[0][:64]!r}", hint=see)
     if sum(len(text.encode()) for text in (*given.values(), *secrets.values())) > BYTES_MAX:
         raise InvalidArgument("runbook.parameter", f"the parameters of a run have at most {BYTES_MAX} bytes")
     if any(map(has_controls, given.values())):
         raise InvalidArgument("runbook.parameter", "a parameter holds a character that would steer a terminal")
     values, hidden = {}, {}
-    for one in book.parameters:
+    for one in runbook.parameters:
         right, wrong = (secrets, given) if one.secret else (given, secrets)
         how = f"say `dwctl runbook run --secret {one.name}=FILE`" if one.secret else f"say {one.name}=VALUE"
         if one.name in wrong:
             raise InvalidArgument("runbook.parameter", f"{one.name} is {'a' if one.secret else 'no'} secret", hint=how)
         text = right.get(one.name)
         if one.required and not text:
-            raise InvalidArgument("runbook.parameter", f"{book.name} needs {one.name}", hint=f"{how}; {see}")
+            raise InvalidArgument("runbook.parameter", f"{runbook.name} needs {one.name}", hint=f"{how}; {see}")
         if one.secret and text is not None and not text.strip():
             raise InvalidArgument("runbook.parameter", f"the secret {one.name} is empty", hint=how)
         if one.secret and text:

@@ -5,5 +5,5 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextvars import ContextVar
 
-YIELD_HOOK = ContextVar[Callable[[], None]]("breath", default=lambda: None)
+YIELD_HOOK = ContextVar[Callable[[], None]]("yield_hook", default=lambda: None)
 """An evaluation calls this about once a millisecond."""

@@ -42,9 +42,9 @@ def _described(migration: Description, state: str) -> pb.MigrationInfo:
     )
 
 
-def _surveyed(standing: MigrationStatus) -> pb.MigrationInfo:
-    info = _described(standing.description, standing.state)
-    info.groups, info.groups_done = standing.groups, standing.groups_done
-    info.rows_done, info.rows_left = standing.rows_walked, standing.rows_left
-    info.by, info.started_unix_ms, info.seconds = standing.by, standing.started_unix_ms, standing.duration_ms / 1000
+def _surveyed(status: MigrationStatus) -> pb.MigrationInfo:
+    info = _described(status.description, status.state)
+    info.groups, info.groups_done = status.groups, status.groups_done
+    info.rows_done, info.rows_left = status.rows_walked, status.rows_left
+    info.by, info.started_unix_ms, info.seconds = status.by, status.started_unix_ms, status.duration_ms / 1000
     return info

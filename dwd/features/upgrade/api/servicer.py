@@ -1,4 +1,4 @@
-"""The Upgrades service: messages in, messages out; the verbs stand in `dwd.features.upgrade.service`."""
+"""Implements the admin service "Upgrades" on top of `dwd.features.upgrade.service`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.features.upgrade.api.status import history, upgrade_info, upgrade_statu
 from dwd.features.upgrade.core.arguments import parse_spec
 from dwd.features.upgrade.core.preflight import blockers
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
-from dwd.features.upgrade.wiring import node_upgrades
+from dwd.features.upgrade.wiring import upgrade_service
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2, upgrades_pb2_grpc
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
@@ -24,17 +24,14 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, self._service = context, upgrade_service(context)
 
     async def CheckUpgrade(self, request: pb.CheckUpgradeRequest, context: Context) -> pb.CheckUpgradeReply:
         require_job(self._context.role_of(peer_of(context)), ROLL)
-        desk = node_upgrades(self._context).desk
-        order = parse_spec(request.arguments, method=desk.method)
-        findings = await desk.findings(order)
-        blocking, reply = blockers(findings, order.waived), pb.CheckUpgradeReply()
+        spec = parse_spec(request.arguments, method=self._service.method)
+        findings = await self._service.findings(spec)
+        blocking, reply = blockers(findings, spec.waived), pb.CheckUpgradeReply()
         for one in findings:
             state = "passed" if one.passed else "blocks" if one in blocking else "waived"
             reply.checks.add(check=one.check, state=state, found=one.text, hint=one.hint, waivable=one.waivable)
@@ -48,28 +45,25 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         return pb.ListUpgradesReply(upgrades=map(upgrade_info, reversed(every)))
 
     async def PauseUpgrade(self, request: pb.PauseUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
-        await self._require_say(context)
-        return job_info(self._context, await node_upgrades(self._context).desk.pause())
+        await self._require_role(context)
+        return job_info(self._context, await self._service.pause())
 
     async def ResumeUpgrade(self, request: pb.ResumeUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
-        await self._require_say(context)
-        return job_info(self._context, await node_upgrades(self._context).desk.resume(by=str(peer_of(context))))
+        await self._require_role(context)
+        return job_info(self._context, await self._service.resume(by=str(peer_of(context))))
 
     async def ListMigrations(self, request: pb.ListMigrationsRequest, context: Context) -> pb.ListMigrationsReply:
-        return await list_migrations(
-            node_upgrades(self._context).desk.migrations, self._context.meta.version(CONTROL_GROUP)
-        )
+        return await list_migrations(self._service.migrations, self._context.meta.version(CONTROL_GROUP))
 
     async def RehearseMigrations(
         self, request: pb.RehearseMigrationsRequest, context: Context
     ) -> pb.MigrationRehearsal:
-        return await rehearse(node_upgrades(self._context).desk.migrations)
+        return await rehearse(self._service.migrations)
 
-    async def _require_say(self, context: Context) -> None:
+    async def _require_role(self, context: Context) -> None:
         """Resuming may start a job, and must not be a way around who may finalise."""
-        desk = node_upgrades(self._context).desk
-        if (row := await desk.job()) is not None:
+        if (row := await self._service.job()) is not None:
             kind = row.kind
         else:
-            kind = FINALIZE if (await desk.book.require_newest()).phase is Phase.FINALIZING else ROLL
+            kind = FINALIZE if (await self._service.store.require_newest()).phase is Phase.FINALIZING else ROLL
         require_job(self._context.role_of(peer_of(context)), kind)

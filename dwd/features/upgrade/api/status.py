@@ -16,10 +16,10 @@ from dwd.base.releases import Release, series_at
 from dwd.base.units import natural
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import Waits, describe_rollback, job_of
-from dwd.features.upgrade.core.status import upgrade_status as standing
+from dwd.features.upgrade.core.status import upgrade_status as status_of
 from dwd.features.upgrade.core.values import NodeUpgrade, Upgrade
 from dwd.features.upgrade.offline.catalogue import OFFLINE
-from dwd.features.upgrade.wiring import node_upgrades
+from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 
@@ -28,7 +28,7 @@ A = TypeVar("A")
 
 async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
     """Raises NotFound. The summary is always of the cluster as it is now, whichever upgrade is shown."""
-    book, view = node_upgrades(context).desk.book, context.meta.view
+    store, view = UpgradeStore(context.meta, context.clock), context.meta.view
     nodes = sorted((await cluster_status(context)).nodes, key=lambda one: natural(one.name))
     every, stale = await history(context)
     newest = every[-1] if every else None
@@ -37,7 +37,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
         raise NotFound("upgrade.not_found", f"there is no upgrade {number}", hint="see `dwctl upgrade history`")
     job, active = job_of(view.live_jobs()), context.meta.version(CONTROL_GROUP)
     finalized = series_at(active)
-    found = standing(newest, job, {Release.parse(one.version) for one in nodes if one.version}, finalized)
+    found = status_of(newest, job, {Release.parse(one.version) for one in nodes if one.version}, finalized)
     reply = pb.UpgradeStatus(
         summary=found.summary,
         needs_operator=found.waits is Waits.OPERATOR,
@@ -48,8 +48,8 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
         stale=stale,
     )
     if shown is not None:
-        known = partial(book.known_passages, view, shown.number)
-        passages = known() if stale else (await _fresh_or(book.passages(shown.number), known))[0]
+        known = partial(store.known_passages, view, shown.number)
+        passages = known() if stale else (await _fresh_or(store.passages(shown.number), known))[0]
         reply.upgrade.CopyFrom(upgrade_info(shown))
         if shown is newest:
             reply.way_back = describe_rollback(
@@ -61,8 +61,8 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
 
 async def history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
     """Returns the upgrades, the oldest first, and whether they may be stale."""
-    book = node_upgrades(context).desk.book
-    return await _fresh_or(book.history(), partial(book.known, context.meta.view))
+    store = UpgradeStore(context.meta, context.clock)
+    return await _fresh_or(store.history(), partial(store.known, context.meta.view))
 
 
 def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:

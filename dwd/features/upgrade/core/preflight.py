@@ -19,8 +19,7 @@ from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.features.diagnosis.core.checks.disks import FULL_CRITICAL
-from dwd.features.diagnosis.core.machine import Disk
+from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 from dwd.features.slo.core.budgets import BudgetStatus, State
 from dwd.features.upgrade.core.values import PreflightResult
 from dwd.meta.core.control.job_rows import JobRow
@@ -194,9 +193,9 @@ def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
     return passed(Check.BACKUPS, f"no policy is more than {format_duration(oldest)} behind")
 
 
-def error_budget(standings: Sequence[BudgetStatus]) -> PreflightResult:
+def error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
     """Drills do not count: an upgrade spends none of their budget."""
-    counting = [one for one in standings if one.objective.unit is not Unit.DRILLS and one.state is not State.NO_DATA]
+    counting = [one for one in statuses if one.objective.unit is not Unit.DRILLS and one.state is not State.NO_DATA]
     if short := [one for one in counting if one.state is not State.OK]:
         faults = [f"the budget of {one.objective.name} is {one.state}" for one in short]
         return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {short[0].objective.name}`")

@@ -19,20 +19,20 @@ class JoinTokenIssuer:
     name = "kubernetes.usher"
     idle_seconds = 5.0
 
-    def __init__(self, context: FeatureContext, lobby: JoinSecret, trail: AuditLog) -> None:
+    def __init__(self, context: FeatureContext, secret: JoinSecret, audit_log: AuditLog) -> None:
         self._context = context
-        self._lobby = lobby
-        self._trail = trail
+        self._secret = secret
+        self._audit_log = audit_log
 
     async def work(self) -> Progress:
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        notices = await self._lobby.claim(self._context.cluster)  # the Secret may have been recreated
+        notices = await self._secret.claim(self._context.cluster)  # the Secret may have been recreated
         if not notices.asking:
             return Progress.IDLE
         pod = notices.asking[0]
         made = await create_token(self._context, minutes=TOKEN_MINUTES)
-        self._trail.note(
+        self._audit_log.note(
             AuditEvent(
                 at_ms=self._context.clock.unix_ms(),
                 kind=Kind.SYSTEM,
@@ -42,5 +42,5 @@ class JoinTokenIssuer:
                 detail=f"join token {made.token_id}",
             )
         )
-        await self._lobby.hand(pod, made.token)
+        await self._secret.hand(pod, made.token)
         return Progress.BUSY

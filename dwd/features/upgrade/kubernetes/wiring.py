@@ -3,31 +3,22 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.context import FeatureContext
+from dwd.features.upgrade.kubernetes.api import PodApi
 from dwd.features.upgrade.kubernetes.config import Kubernetes
+from dwd.features.upgrade.kubernetes.join_secret import JoinSecret
+from dwd.features.upgrade.kubernetes.join_token_issuer import JoinTokenIssuer
+from dwd.features.upgrade.kubernetes.switcher import KubernetesSwitcher
 
-if TYPE_CHECKING:
-    from dwd.features.audit.recording.ports import AuditLog
-    from dwd.features.upgrade.ports import Switcher
 
-
-def add_token_issuer(context: FeatureContext, trail: AuditLog) -> None:
+def token_issuer(context: FeatureContext) -> JoinTokenIssuer:
     section = context.get(Kubernetes)
-    if not section.stateful_set:
-        return
-    from dwd.features.upgrade.kubernetes.api import PodApi
-    from dwd.features.upgrade.kubernetes.join_secret import JoinSecret
-    from dwd.features.upgrade.kubernetes.join_token_issuer import JoinTokenIssuer
-
-    lobby = JoinSecret(PodApi(section.account_dir, os.environ), section.stateful_set)
-    context.workers.add(JoinTokenIssuer(context, lobby, trail))
+    secret = JoinSecret(PodApi(section.account_dir, os.environ), section.stateful_set)
+    return JoinTokenIssuer(context, secret, context.get(AuditContext).recorder)
 
 
-def kubernetes_switcher(context: FeatureContext) -> Switcher:
-    from dwd.features.upgrade.kubernetes.api import PodApi
-    from dwd.features.upgrade.kubernetes.switcher import KubernetesSwitcher
-
+def switcher(context: FeatureContext) -> KubernetesSwitcher:
     section = context.get(Kubernetes)
     return KubernetesSwitcher(PodApi(section.account_dir, os.environ), section.stateful_set, context.clock)

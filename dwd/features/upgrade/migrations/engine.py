@@ -143,9 +143,9 @@ class MigrationEngine:
 
     async def walk(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
         """Finishes and verifies the walks of every group, and reports the rows as the job's progress."""
-        standings = [one for one in await self.survey() if one.description.version == self.newest]
-        done = sum(one.rows_walked for one in standings)
-        total = done + sum(one.rows_left for one in standings)
+        statuses = [one for one in await self.survey() if one.description.version == self.newest]
+        done = sum(one.rows_walked for one in statuses)
+        total = done + sum(one.rows_left for one in statuses)
 
         async def walked(rows: int) -> None:
             nonlocal done

@@ -56,7 +56,7 @@ class Migrator:
     """Its methods block. What a migration raises comes back in its `Run`."""
 
     catalogue: Catalogue
-    ledger: MigrationHistory
+    history: MigrationHistory
     files: Files
     vfs: str
     clock: Clock
@@ -64,16 +64,16 @@ class Migrator:
 
     def migrate(self, stores: Sequence[Store], version: int, direction: Direction) -> list[Run]:
         """Moves the stores toward `version`, in one direction only. The caller holds the claim on the data."""
-        runs = [run for store in stores for run in self._migrate(store, version, direction, self.ledger)]
+        runs = [run for store in stores for run in self._migrate(store, version, direction, self.history)]
         if direction is Direction.BACKWARD:
             # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.
             for store in (store for store in stores if self.catalogue.of(store.scope)):
                 with suppress(DwError):
                     WorkingCopy(store.path, self.files, self.vfs).discard()
             failed = {str(run.target) for run in runs if run.error}
-            for row in self.ledger.rows():
+            for row in self.history.rows():
                 if row.version > version and row.scope != Scope.CONFIGURATION and row.target not in failed:
-                    self.ledger.remove(row.number, row.target)
+                    self.history.remove(row.number, row.target)
         return runs
 
     def rehearse(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
@@ -122,12 +122,12 @@ class Migrator:
         """Notes in the ledger what `rename` did. It is a step of its own, because the files have different owners."""
         for run in runs:
             if run.direction is Direction.FORWARD:
-                self.ledger.add(self._row(run))
+                self.history.add(self._row(run))
             else:
-                self.ledger.remove(run.migration.number, str(run.target))
+                self.history.remove(run.migration.number, str(run.target))
 
     def _migrate(
-        self, store: Store, version: int, direction: Direction, ledger: MigrationHistory | None
+        self, store: Store, version: int, direction: Direction, history: MigrationHistory | None
     ) -> Iterator[Run]:
         forward, known = direction is Direction.FORWARD, self.catalogue.of(store.scope)
         for one in known if forward else reversed(known):
@@ -136,7 +136,7 @@ class Migrator:
             run = Run(migration=one.description, direction=direction, target=store.path)
             try:
                 if self._format(store) == one.format - forward:
-                    yield self._apply(one, run, ledger)
+                    yield self._apply(one, run, history)
             except DwError as error:
                 yield replace(run, error=error)
                 return
@@ -147,7 +147,7 @@ class Migrator:
             return format_of(store.path, self.vfs) if self.files.exists(store.path) else 0
         return 0
 
-    def _apply(self, migration: Reformatting, run: Run, ledger: MigrationHistory | None) -> Run:
+    def _apply(self, migration: Reformatting, run: Run, history: MigrationHistory | None) -> Run:
         forward, began = run.direction is Direction.FORWARD, self.clock.monotonic()
         way = migration.forward if forward else migration.backward
         if isinstance(way, str):
@@ -159,8 +159,8 @@ class Migrator:
             try:
                 rows = copy.write(run.migration, way, migration.format - (not forward))
                 run = replace(run, rows=rows, seconds=self.clock.monotonic() - began)
-                if ledger is not None and forward:
-                    ledger.add(self._row(run))
+                if history is not None and forward:
+                    history.add(self._row(run))
                 copy.publish()
             except DwError:
                 copy.discard()

@@ -22,7 +22,7 @@ from dwd.features.upgrade.core.preflight import WAIVABLE, Check, failed
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, Upgrade
 from dwd.features.upgrade.preflight import PREFLIGHT_SECONDS
 from dwd.features.upgrade.regions.core import claims
-from dwd.features.upgrade.regions.core.values import UPGRADED, Claim, Consent, RegionProgress, Warrant
+from dwd.features.upgrade.regions.core.values import CONSENTS, UPGRADED, Claim, Consent, RegionProgress, Warrant
 from dwd.features.upgrade.regions.messages import (
     AskClaimant,
     Claimant,
@@ -42,7 +42,7 @@ from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
 
 A = TypeVar("A")
 
-CONSENTS, OWN = "upgrade.consent", "own"
+OWN = "own"
 ASK_SECONDS = 15.0
 SERIES_SECONDS = 5.0
 PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
@@ -74,13 +74,14 @@ class RegionAgent:
             DismissRegion: self._dismiss,
             AskClaimant: self._claimant,
         }
-        for kind, handler in self._handlers.items():
-            links.serve(kind, handler)
+
+    async def answer(self, asker: Region, request: Ask[A]) -> A:
+        return cast("A", await self._handlers[type(request)](asker, request))
 
     async def ask(self, region: Region, request: Ask[A]) -> A:
         """Sends a request to the agent of any region, including this one. Raises whatever `Links.ask` raises."""
         if region.number == self._own().number:
-            return cast("A", await self._handlers[type(request)](region, request))
+            return await self.answer(region, request)
         seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
         return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
 
@@ -164,8 +165,6 @@ class RegionAgent:
         await self._jobs.start(
             ROLL,
             arguments,
-            agreed="",
-            force=False,
             asked_by=f"{job_name(JobId(claim.warrant.job))} of region {asker.name}",
             deadline=self._clock.monotonic() + PLAN_SECONDS,
         )

@@ -61,3 +61,6 @@ class Claimant:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskClaimant(Ask[Claimant]):
     """Asks a region who has claimed it."""
+
+
+REQUESTS = (PlanRegion, SteerRegion, RollRegion, DismissRegion, AskClaimant)

@@ -10,9 +10,8 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.upgrade.core.values import Phase
-from dwd.features.upgrade.regions.agent import CONSENTS
 from dwd.features.upgrade.regions.core.claims import takers, upgrade_of
-from dwd.features.upgrade.regions.core.values import FULL, Claim, Consent
+from dwd.features.upgrade.regions.core.values import CONSENTS, FULL, Claim, Consent
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value

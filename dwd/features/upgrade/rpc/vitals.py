@@ -5,14 +5,14 @@ from __future__ import annotations
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json
 from dwd.features.diagnosis.core.machine import Disk, Machine
-from dwd.features.diagnosis.installation import LOOK_SECONDS
 from dwd.features.upgrade.core.preflight import Credential, Daemon
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc, diagnosis_pb2, diagnosis_pb2_grpc
 
 STATUS_SECONDS = 10.0
-MACHINE_SECONDS = LOOK_SECONDS + 2.0
+MACHINE_SECONDS = 5.0
+"""A node of any release takes up to 3 seconds to examine its disks."""
 
 
 class GrpcVitals:

@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.admin import remotes, storage_classes
 from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.meta.core.control.rows import KeySource
 from dwd.meta.records import Records
 from dwd.objects.values import ObjectHeaders

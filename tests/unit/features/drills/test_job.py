@@ -54,11 +54,11 @@ class Stage:
         return DrillPlan(scope=("it pretends",), scratch_bytes=self.size, repo=order.repo)
 
     async def play(self, drill: DrillRun, scratch: object) -> None:
-        if drill.order.live:
+        if drill.spec.live:
             made = Injection(job=drill.job.id, what="n2 is out", node=NodeId(2))
-            await injections(drill.parts).put(drill.report.job, made, fence=drill.job.fence)
+            await injections(drill.dr).put(drill.report.job, made, fence=drill.job.fence)
             await drill.job.control(SetNodeStanding(node=NodeId(2), standing=NodeStanding.DRAINING))
-        if drill.order.scenario == "key-loss":
+        if drill.spec.scenario == "key-loss":
             self.secret = await borrow(drill)
         await drill.note("harm was done")
         self.began = True
@@ -68,7 +68,7 @@ class Stage:
             raise KeyError("a defect")
         drill.check("all is there", self.holds, "it looked")
         drill.recovered("at once")
-        drill.lost(0 if drill.order.live else 2_000, "by decree")
+        drill.lost(0 if drill.spec.live else 2_000, "by decree")
 
     async def hanging(self) -> JobId:
         self.hangs = True

@@ -1,4 +1,4 @@
-"""Nothing in a yard outlives its owner."""
+"""Nothing in a scratch directory outlives its owner."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from tests.fakes.waiting import PATIENCE_SECONDS, until
 
 OWNER = """
 import asyncio, pathlib, sys
-from dwd.features.drills.scratch.directory import yard
+from dwd.features.drills.scratch.directory import scratch_dir
 async def main():
-    async with yard(pathlib.Path(sys.argv[1])) as place:
+    async with scratch_dir(pathlib.Path(sys.argv[1])) as place:
         print(place.root, flush=True)
         sys.stdin.read()
 asyncio.run(main())
@@ -27,7 +27,7 @@ def start(*words: str, **options) -> subprocess.Popen[str]:
     return subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, **options)
 
 
-async def test_only_the_yards_own_processes_die_when_its_owner_is_killed(tmp_path: Path) -> None:
+async def test_only_its_own_processes_die_when_its_owner_is_killed(tmp_path: Path) -> None:
     (tmp_path / "drill-old").mkdir()
     with start(sys.executable, "-c", OWNER, str(tmp_path)) as owner:
         root = Path(owner.stdout.readline().strip())
@@ -41,7 +41,7 @@ async def test_only_the_yards_own_processes_die_when_its_owner_is_killed(tmp_pat
             assert (daemon.wait(PATIENCE_SECONDS), visitor.poll()) == (-signal.SIGKILL, None)
 
 
-def test_link_is_no_left_over_yard(tmp_path: Path) -> None:
+def test_link_is_no_left_over_directory(tmp_path: Path) -> None:
     (tmp_path / "reports").mkdir()
     (tmp_path / "drill-reports").symlink_to(tmp_path / "reports")
     assert not left_over(tmp_path)

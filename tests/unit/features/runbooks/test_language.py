@@ -8,9 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from dwd.api.admin.rpc.cluster_health import assess_health
+from dwd.api.plugins.registry import method_descriptor
 from dwd.base.documents import as_document
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.features.runbooks.api.lint import _described, known_verbs
+from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.core.language import lint, parse
 from dwd.features.runbooks.core.parameters import bind
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
@@ -113,7 +114,11 @@ def test_values_keep_their_types() -> None:
 
 
 def test_every_field_that_sounds_secret_is_treated_so() -> None:
-    todo = [shape for name in VERBS.methods for shape in (_described(name).input_type, _described(name).output_type)]
+    todo = [
+        shape
+        for name in VERBS.methods
+        for shape in (method_descriptor(name).input_type, method_descriptor(name).output_type)
+    ]
     for shape in todo:
         for field in shape.fields:
             if field.message_type and field.message_type not in todo:

@@ -33,58 +33,58 @@ from dwd.objects.service import ObjectService
 from dwd.pb.admin.v1 import jobs_pb2, tokens_pb2
 from tests.fakes.meta_nodes import soon
 from tests.fakes.regions import USER
-from tests.unit.features.runbooks.desk import Desk, mark, open_desk, order
+from tests.unit.features.runbooks.harness import Harness, mark, open_harness, order
 
 FAIL = "{id: bad, check: Jobs/ListJobs, expect: false}"
 APPROVE, ANSWER = "ApproveRunbookStep", "AnswerRunbookStep"
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
-    async with open_desk(tmp_path) as made:
+async def harness(tmp_path: Path) -> AsyncIterator[Harness]:
+    async with open_harness(tmp_path) as made:
         yield made
 
 
-async def records(desk: Desk) -> Any:
-    return (await desk.meta.read(ListRecords(prefix="runbook."), deadline=soon())).records
+async def records(harness: Harness) -> Any:
+    return (await harness.meta.read(ListRecords(prefix="runbook."), deadline=soon())).records
 
 
-async def chores(desk: Desk) -> Any:
-    return (await desk.book.page(over=True, kind="scrub", limit=100, deadline=soon())).jobs
+async def chores(harness: Harness) -> Any:
+    return (await harness.jobs.page(over=True, kind="scrub", limit=100, deadline=soon())).jobs
 
 
-async def test_steps_are_undone_in_reverse_when_one_fails(desk: Desk) -> None:
+async def test_steps_are_undone_in_reverse_when_one_fails(harness: Harness) -> None:
     undo = mark("un-${{ steps.each.name }}")
     loop = mark("${{ item }}", f"""id: each, for_each: "['a', 'b', 'c']", if: "item != 'b'", undo: [{undo}]""")
     bad = FAIL[:-1] + f", retry: {{attempts: 2, pause: 1ms}}, on_failure: [{mark('handled')}]}}"
-    run = await desk.ended(await desk.start(f"[{loop}, {{parallel: [{bad}, {{wait: 1ms}}]}}, {mark('never')}]"))
+    run = await harness.ended(await harness.start(f"[{loop}, {{parallel: [{bad}, {{wait: 1ms}}]}}, {mark('never')}]"))
     assert (run.state, run.outcome) == ("failed", "bad: expected false; steps undone: 2")
-    assert await desk.tokens() == ["a", "c", "handled", "un-c", "un-a"]
+    assert await harness.tokens() == ["a", "c", "handled", "un-c", "un-a"]
     assert [len(step.earlier) for step in run.steps if step.step == "bad"] == [1]
     assert json.loads(run.steps[0].input_json)["name"] == json.loads(run.steps[0].output_json)["name"] == "a"
-    assert not (await desk.until(run.job, bool, by="ida")).steps[0].output_json
+    assert not (await harness.until(run.job, bool, by="ida")).steps[0].output_json
 
 
-async def test_child_is_cancelled_and_steps_undone_when_the_run_is_cancelled(desk: Desk) -> None:
+async def test_child_is_cancelled_and_steps_undone_when_the_run_is_cancelled(harness: Harness) -> None:
     first = mark("a", f"undo: [{mark('un-a')}]")
-    job = await desk.start(
+    job = await harness.start(
         f"[{first}, {{parallel: [{{do: scrub, with: {{stay: 1}}}}, {{ask: why}}]}}, {mark('never')}]"
     )
-    await desk.until(job, lambda run: any(step.job for step in run.steps))
-    await desk.cancel(job)
-    assert (await desk.ended(job)).state == "cancelled"
-    assert [row.state.name for row in await chores(desk)] == ["CANCELLED"]
-    assert await desk.tokens() == ["a", "un-a"]
+    await harness.until(job, lambda run: any(step.job for step in run.steps))
+    await harness.cancel(job)
+    assert (await harness.ended(job)).state == "cancelled"
+    assert [row.state.name for row in await chores(harness)] == ["CANCELLED"]
+    assert await harness.tokens() == ["a", "un-a"]
 
 
-async def test_steps_fail_when_their_time_is_over(desk: Desk) -> None:
+async def test_steps_fail_when_their_time_is_over(harness: Harness) -> None:
     steps = "{do: scrub, with: {stay: 1}, timeout: 1ms}, {approve: go, timeout: 1ms}"
-    run = await desk.ended(await desk.start(f"[{{parallel: [{steps}], optional: true}}]"))
+    run = await harness.ended(await harness.start(f"[{{parallel: [{steps}], optional: true}}]"))
     assert (run.state, run.outcome) == ("done", "steps: 2 failed")
 
 
-async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(desk: Desk, monkeypatch: Any) -> None:
-    control, left, verdicts = desk.meta.control, 0, set()
+async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(harness: Harness, monkeypatch: Any) -> None:
+    control, left, verdicts = harness.meta.control, 0, set()
 
     async def dying(command: Any, **options: Any) -> Any:
         nonlocal left
@@ -95,68 +95,68 @@ async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(desk: Des
                 raise LeaseLost(FENCED, "killed")
         return receipt
 
-    monkeypatch.setattr(desk.meta, "control", dying)
+    monkeypatch.setattr(harness.meta, "control", dying)
     for turn in count(1):
         left, name = turn, f"t{turn}"
-        job = await desk.start(f"[{{do: scrub, undo: [{mark(name)}]}}, {FAIL}]")
-        if not (run := await desk.halted(job)).over:
+        job = await harness.start(f"[{{do: scrub, undo: [{mark(name)}]}}, {FAIL}]")
+        if not (run := await harness.halted(job)).over:
             assert run.steps[-1].state == "doubtful"
             assert run.steps[-1].error.endswith("its runner was interrupted")
-            verdicts.add(verdict := "done" if name in await desk.tokens() else "again")
-            await desk.say("ann", ANSWER, job, text=verdict)
-        assert (await desk.ended(job)).outcome == "bad: expected false; steps undone: 1"
-        assert len(await desk.tokens()) == len(await chores(desk)) == turn
+            verdicts.add(verdict := "done" if name in await harness.tokens() else "again")
+            await harness.say("ann", ANSWER, job, text=verdict)
+        assert (await harness.ended(job)).outcome == "bad: expected false; steps undone: 1"
+        assert len(await harness.tokens()) == len(await chores(harness)) == turn
         if left > 0:
             break
     assert verdicts == {"done", "again"}
 
 
-async def test_approval_needs_other_people_of_the_role(desk: Desk) -> None:
+async def test_approval_needs_other_people_of_the_role(harness: Harness) -> None:
     async def token(by: str) -> str:
         return str(
-            (await desk.call(by, "Tokens/CreateToken", tokens_pb2.CreateTokenRequest(name="t", role="admin"))).id
+            (await harness.call(by, "Tokens/CreateToken", tokens_pb2.CreateTokenRequest(name="t", role="admin"))).id
         )
 
-    job = await desk.start("[{approve: go, role: admin, count: 2}, {approve: sure}]", by=await token("ann"))
-    await desk.halted(job)
+    job = await harness.start("[{approve: go, role: admin, count: 2}, {approve: sure}]", by=await token("ann"))
+    await harness.halted(job)
     for by in ("ann", await token(await token("ann")), "otto", "ida"):
         with pytest.raises(PermissionDenied):
-            await desk.say(by, APPROVE, job)
+            await harness.say(by, APPROVE, job)
     with pytest.raises(Conflict):
-        await desk.say("ann", ANSWER, job, step="approve_1", text="done")
-    assert (await desk.say("bob", APPROVE, job)).wants
+        await harness.say("ann", ANSWER, job, step="approve_1", text="done")
+    assert (await harness.say("bob", APPROVE, job)).wants
     with pytest.raises(Conflict, match="already"):
-        await desk.say(await token("bob"), APPROVE, job)
-    await desk.say("cat", APPROVE, job)
-    await desk.halted(job)
-    await desk.say("otto", APPROVE, job, negative=True, text="Not today.")
-    run = await desk.ended(job)
+        await harness.say(await token("bob"), APPROVE, job)
+    await harness.say("cat", APPROVE, job)
+    await harness.halted(job)
+    await harness.say("otto", APPROVE, job, negative=True, text="Not today.")
+    run = await harness.ended(job)
     assert [one.by for one in run.steps[0].replies] == ["operator/bob", "operator/cat"]
     assert run.outcome == "approve_2: operator/otto refused. Not today."
 
 
 @pytest.mark.parametrize("fate", ["may not call", "revoked", "not the one"])
-async def test_step_is_refused_when_the_starter_has_lost_the_right(desk: Desk, fate: str) -> None:
-    job = await desk.start(f"[{{ask: go, choices: [yes]}}, {mark('a')}]")
-    await desk.halted(job)
+async def test_step_is_refused_when_the_starter_has_lost_the_right(harness: Harness, fate: str) -> None:
+    job = await harness.start(f"[{{ask: go, choices: [yes]}}, {mark('a')}]")
+    await harness.halted(job)
     if fate == "may not call":
-        await desk.admit("ann", Role.OPERATOR)
+        await harness.admit("ann", Role.OPERATOR)
     else:
-        await desk.meta.control(RevokeOperator(name="ann"), deadline=soon())
+        await harness.meta.control(RevokeOperator(name="ann"), deadline=soon())
     if fate == "not the one":
-        await desk.admit("ann", Role.ADMIN, b"another")
+        await harness.admit("ann", Role.ADMIN, b"another")
     for by, text, refusal in (("otto", "yes", PermissionDenied), ("bob", "no", InvalidArgument)):
         with pytest.raises(refusal):
-            await desk.say(by, ANSWER, job, text=text)
-    await desk.say("bob", ANSWER, job, text="yes")
-    assert fate in (await desk.ended(job)).outcome
-    assert not await desk.tokens()
+            await harness.say(by, ANSWER, job, text=text)
+    await harness.say("bob", ANSWER, job, text="yes")
+    assert fate in (await harness.ended(job)).outcome
+    assert not await harness.tokens()
 
 
-async def test_job_start_gives_no_more_rights(desk: Desk, monkeypatch: Any) -> None:
+async def test_job_start_gives_no_more_rights(harness: Harness, monkeypatch: Any) -> None:
     async def outcome(**arguments: str) -> str:
         request = jobs_pb2.StartJobRequest(kind="runbook.run", arguments={"runbook": "trial", **arguments})
-        return str((await desk.ended((await desk.call("otto", "Jobs/StartJob", request)).job)).outcome)
+        return str((await harness.ended((await harness.call("otto", "Jobs/StartJob", request)).job)).outcome)
 
     monkeypatch.setattr(
         "dwd.features.runbooks.library.shipped", lambda: {"trial": order("[do: keyring.rotate]").runbook.source}
@@ -164,13 +164,13 @@ async def test_job_start_gives_no_more_rights(desk: Desk, monkeypatch: Any) -> N
     assert "has no say" in await outcome()
     with pytest.raises(InvalidArgument, match="secret"):
         await outcome(key="hunter2")
-    ann = await desk.parts.admin().identify("operator/ann")
+    ann = await harness.parts.admin.identify("operator/ann")
     hers = journal.Run(runbook="trial", source="", parameters={}, starter=ann, began_unix_ms=0)
-    await journal.Journal(desk.parts).orders.put("hers", hers)
+    await journal.Journal(harness.parts).orders.put("hers", hers)
     assert "somebody else's" in await outcome(order="hers")
 
 
-async def test_secrets_reach_methods_and_scripts_and_nothing_else(desk: Desk) -> None:
+async def test_secrets_reach_methods_and_scripts_and_nothing_else(harness: Harness) -> None:
     posted: list[tuple[bytes, str]] = []
 
     async def hook(request: web.BaseRequest) -> web.Response:
@@ -186,50 +186,50 @@ async def test_secrets_reach_methods_and_scripts_and_nothing_else(desk: Desk) ->
       - {do: scrub, with: {node: "${{ steps.made.secret }}"}}
     """
     with pytest.raises(SafetyRefused):
-        await desk.start(steps)
+        await harness.start(steps)
     async with RawTestServer(hook) as server:
         with capture_logs() as logs:
             steps = steps.replace("URL", f"http://127.0.0.1:{server.port}")
-            job = await desk.start(steps, secrets={"key": "hunter2"}, allow_scripts=True)
-            assert not (await desk.halted(job)).outcome
+            job = await harness.start(steps, secrets={"key": "hunter2"}, allow_scripts=True)
+            assert not (await harness.halted(job)).outcome
             with pytest.raises(PermissionDenied):
-                await desk.say("bob", "ClaimRunbookScript", job)
-            given = await desk.say("ann", "ClaimRunbookScript", job)
+                await harness.say("bob", "ClaimRunbookScript", job)
+            given = await harness.say("ann", "ClaimRunbookScript", job)
             with pytest.raises(Conflict):
-                await desk.say("ann", "ClaimRunbookScript", job)
+                await harness.say("ann", "ClaimRunbookScript", job)
             _, said = run_script(given.script, given.environment, given.seconds) or (1, "")
-            await desk.say("ann", "ReportRunbookScript", job, text=said)
-            run = await desk.ended(job)
+            await harness.say("ann", "ReportRunbookScript", job, text=said)
+            run = await harness.ended(job)
     assert "no place for a secret" in run.outcome
     assert json.loads(run.steps[3].output_json) == {"output": "*** ***"}
     assert posted[0][1] == "sha256=" + hmac.digest(b"hunter2", posted[0][0], "sha256").hex()
-    seen = repr((run, logs, posted, await records(desk), desk.meta.view.job(parse_job_name(job))))
+    seen = repr((run, logs, posted, await records(harness), harness.meta.view.job(parse_job_name(job))))
     assert [secret in seen for secret in said.split()] == [False, False]
-    assert not any(row.sealed for row in await records(desk))
+    assert not any(row.sealed for row in await records(harness))
 
 
-async def test_dry_run_tries_everything_and_changes_nothing(desk: Desk) -> None:
+async def test_dry_run_tries_everything_and_changes_nothing(harness: Harness) -> None:
     later = mark("${{ steps.made.id }}")
     steps = f"[{{check: Jobs/ListJobs}}, {mark('a', 'id: made')}, {later}, {{do: scrub}}, {FAIL}, {{approve: go}}]"
-    run = await desk.call("ann", "Runbooks/RehearseRunbook", order(steps))
+    run = await harness.call("ann", "Runbooks/RehearseRunbook", order(steps))
     assert [step.state for step in run.steps] == ["done", "planned", "unsure", "planned", "unsure", "planned"]
     assert (run.outcome, run.steps[3].text) == ("", "- it would work")
-    assert "may not call" in (await desk.call("otto", "Runbooks/RehearseRunbook", order(steps))).outcome
-    run = await desk.call("ann", "Runbooks/RehearseRunbook", order(f"[{FAIL}, {{notify: hi, to: 'http://a'}}]"))
+    assert "may not call" in (await harness.call("otto", "Runbooks/RehearseRunbook", order(steps))).outcome
+    run = await harness.call("ann", "Runbooks/RehearseRunbook", order(f"[{FAIL}, {{notify: hi, to: 'http://a'}}]"))
     assert [step.state for step in run.steps] == ["failed", "failed"]
-    assert not any((await desk.tokens(), await chores(desk), await records(desk)))
+    assert not any((await harness.tokens(), await chores(harness), await records(harness)))
 
 
-async def test_old_runs_are_forgotten_with_their_steps(desk: Desk, monkeypatch: Any) -> None:
+async def test_old_runs_are_forgotten_with_their_steps(harness: Harness, monkeypatch: Any) -> None:
     monkeypatch.setattr(journal, "RUNS_KEPT", 1)
     for _ in range(3):
-        await desk.ended(await desk.start("[wait: 1ms]"))
-    assert len(await records(desk)) == 4
+        await harness.ended(await harness.start("[wait: 1ms]"))
+    assert len(await records(harness)) == 4
 
 
-async def test_loops_are_bounded_together(desk: Desk) -> None:
+async def test_loops_are_bounded_together(harness: Harness) -> None:
     items = f"for_each: '{list(range(30))}'"
-    run = await desk.ended(await desk.start(f"[{{{items}, steps: [{{{items}, wait: 1ms}}]}}]"))
+    run = await harness.ended(await harness.start(f"[{{{items}, steps: [{{{items}, wait: 1ms}}]}}]"))
     assert "at most 8 items" in run.outcome
 
 
@@ -237,9 +237,11 @@ DELETE = "{do: Admin/DeleteObject, with: {bucket: photos, key: k}}"
 
 
 @pytest.mark.parametrize("step", [mark("late"), DELETE], ids=["control", "shard"])
-async def test_call_is_refused_when_a_stalled_runner_makes_it_late(desk: Desk, monkeypatch: Any, step: str) -> None:
-    desk.context.objects = ObjectService(desk.parts.objects)
-    await desk.context.objects.create_bucket(USER, "photos", deadline=soon())
+async def test_call_is_refused_when_a_stalled_runner_makes_it_late(
+    harness: Harness, monkeypatch: Any, step: str
+) -> None:
+    harness.context.objects = ObjectService(harness.parts.objects)
+    await harness.context.objects.create_bucket(USER, "photos", deadline=soon())
     call, admin_call, late = performer.call, LocalAdmin.call, []
     stalled, woken = asyncio.Event(), asyncio.Event()
 
@@ -255,35 +257,35 @@ async def test_call_is_refused_when_a_stalled_runner_makes_it_late(desk: Desk, m
 
     monkeypatch.setattr(LocalAdmin, "call", stalling)
     monkeypatch.setattr(performer, "call", left_behind)
-    assert (await desk.halted(await desk.start(f"[{step}]"))).steps[0].state == "doubtful"
+    assert (await harness.halted(await harness.start(f"[{step}]"))).steps[0].state == "doubtful"
     woken.set()
     with pytest.raises(Conflict, match=FENCED):
         await late[0]
-    assert not await desk.tokens()
+    assert not await harness.tokens()
 
 
 @pytest.mark.parametrize("step", ["{do: Consensus/CompactGroup}", DELETE], ids=["no command", "shard away"])
-async def test_doubtful_step_warns_when_its_call_is_not_fenced(desk: Desk, monkeypatch: Any, step: str) -> None:
+async def test_doubtful_step_warns_when_its_call_is_not_fenced(harness: Harness, monkeypatch: Any, step: str) -> None:
     monkeypatch.setattr(performer, "call", AsyncMock(side_effect=LeaseLost(FENCED, "stalled")))
     if step == DELETE:
         monkeypatch.setattr(LeasedJob, "hold", AsyncMock(side_effect=Unavailable("meta.no_leader", "none")))
-    assert "may still make the call" in (await desk.halted(await desk.start(f"[{step}]"))).steps[0].error
+    assert "may still make the call" in (await harness.halted(await harness.start(f"[{step}]"))).steps[0].error
 
 
-async def test_fence_drops_no_event_and_ends_with_the_call(desk: Desk, monkeypatch: Any) -> None:
+async def test_fence_drops_no_event_and_ends_with_the_call(harness: Harness, monkeypatch: Any) -> None:
     over, outliving, receipts = asyncio.Event(), [], []
 
     async def outlive() -> None:
         await over.wait()
-        await desk.admit("dan", Role.ADMIN)
+        await harness.admit("dan", Role.ADMIN)
 
     async def method(*_: Any) -> Any:
         outliving.append(asyncio.ensure_future(outlive()))  # noqa: TID251 - it outlives its runner
-        receipts.append(await desk.meta.control(RecordEvent(kind="object.unshared", text="a link"), deadline=soon()))
+        receipts.append(await harness.meta.control(RecordEvent(kind="object.unshared", text="a link"), deadline=soon()))
         return {}
 
     monkeypatch.setattr(LocalAdmin, "call", method)
-    await desk.ended(await desk.start(f"[{mark('a')}, {mark('b')}]"))
+    await harness.ended(await harness.start(f"[{mark('a')}, {mark('b')}]"))
     over.set()
     await asyncio.gather(*outliving)
     assert [one.existed for one in receipts] == [False, False]

@@ -21,7 +21,7 @@ from dwd.features.upgrade.regions import job as regions_job
 from dwd.features.upgrade.regions.agent import RegionAgent
 from dwd.features.upgrade.regions.core.values import REGIONS, RegionStage, RegionStep
 from dwd.features.upgrade.regions.job import RegionsKind
-from dwd.features.upgrade.regions.messages import DismissRegion, PlanRegion, RollRegion, SteerRegion
+from dwd.features.upgrade.regions.messages import REQUESTS, DismissRegion, PlanRegion, RollRegion, SteerRegion
 from dwd.features.upgrade.regions.store import RolloutStore
 from dwd.features.upgrade.regions.weight import Weight
 from dwd.features.upgrade.store import UPGRADES, UpgradeStore
@@ -52,8 +52,8 @@ class PlayedRoll:
 
     name = ROLL
 
-    def __init__(self, book: UpgradeStore, weight: Weight) -> None:
-        self.book, self._weight = book, weight
+    def __init__(self, store: UpgradeStore, weight: Weight) -> None:
+        self.store, self._weight = store, weight
         self.outcome, self.blocker = Phase.UPGRADED, ""
         self.weights: list[int] = []
         self.plans = 0
@@ -67,14 +67,14 @@ class PlayedRoll:
 
     async def run(self, job: RunningJob) -> None:
         self.weights.append(await self._weight.percent())
-        await self.book.open(
+        await self.store.open(
             job, Upgrade(number=0, order=UpgradeSpec(target=TARGET), source="1.1.0", phase=Phase.CANARY)
         )
         await self.enter(self.outcome)
 
     async def enter(self, phase: Phase) -> None:
-        number = (await self.book.require_newest()).number
-        await self.book.change(number, lambda old: replace(old, phase=phase, reason="n1 is slow"), fence=None)
+        number = (await self.store.require_newest()).number
+        await self.store.change(number, lambda old: replace(old, phase=phase, reason="n1 is slow"), fence=None)
 
     async def verify(self, job: RunningJob) -> None:
         """There is nothing to look at."""
@@ -84,24 +84,28 @@ class PlayedRoll:
 
 
 class Place:
-    """One region with its steward and its runner."""
+    """One region with its agent and its runner."""
 
     def __init__(self, world: World, site: Site, tasks: Tasks) -> None:
         meta, self.world, self.site = site.meta, world, site
         self.misses, self.series = "", SERIES[2]
         self.weight, self.rollouts = Weight(meta, CLOCK), RolloutStore(meta, CLOCK)
         self.roll = PlayedRoll(UpgradeStore(meta, CLOCK), self.weight)
+        self.jobs = JobStore(meta=meta, kinds=(), clock=CLOCK)
         self.agent = RegionAgent(
             meta=meta,
             links=site.parts.links,
             federation=meta.view.federation,
-            jobs=lambda: self.jobs,
+            jobs=self.jobs,
             misses=self._misses,
             series=lambda: self.series,
             clock=CLOCK,
         )
         kinds = (self.roll, RegionsKind(self.agent, self.rollouts, site.parts.failover))
-        self.jobs: JobStore = JobStore(meta=meta, kinds=kinds, clock=CLOCK)
+        for kind in kinds:
+            self.jobs.add(kind)
+        for request in REQUESTS:
+            site.parts.links.serve(request, self.agent.answer)
         options = JobOptions(report=0.05, keep=0.05, retry_min=0.02, retry_max=0.1)
         node = meta.view.topology().nodes[0].node
         runner = JobRunner(

@@ -247,7 +247,7 @@ async def test_two_operators_who_start_at_once_get_one_upgrade() -> None:
     jobs = await asyncio.gather(site.start(by="ann"), site.start(by="bob", soak="10"))
     rows = [await site.cluster.over(job) for job in jobs]
     assert sorted(row.error_code for row in rows) == ["", "upgrade.under_way"]
-    assert len(await site.book.history()) == 1
+    assert len(await site.store.history()) == 1
     assert len(site.switches) == 3
     is_at(site, NEW, Phase.UPGRADED)
 
@@ -300,7 +300,7 @@ async def test_from_the_first_release_and_back_and_there_again() -> None:
     assert site.machines[last].runs == OLD, "the old order does not undo the operator's switch"
     await site.run()
     is_at(site, OLD, Phase.UPGRADED)
-    assert [one.number for one in await site.book.history()] == [1, 2]
+    assert [one.number for one in await site.store.history()] == [1, 2]
 
 
 @virtually
@@ -353,11 +353,11 @@ async def test_finalising_starts_by_the_clock_once_and_a_rollback_then_lowers_th
     await site.until(lambda: site.upgrade.auto_finalize_job, 30)
     (row,) = site.jobs.live()
     assert (row.kind, row.asked_by) == (FINALIZE, "ann (auto-finalize)")
-    await site.book.change(1, lambda old: replace(old, phase=Phase.FINALIZING, job=row.job), fence=None)
+    await site.store.change(1, lambda old: replace(old, phase=Phase.FINALIZING, job=row.job), fence=None)
     with pytest.raises(Conflict, match="being finalised"):
         await site.start(ROLLBACK)
     await site.cluster.over(row.job)
-    await site.book.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)
+    await site.store.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)
     back = await site.run(ROLLBACK)
     assert "the active version falls to 18" in back.plan.lines
     assert site.lowered == [18]

@@ -31,7 +31,7 @@ __all__ = ["impatient"]
 
 async def finalized(site: Site, phase: Phase = Phase.FINALIZED) -> None:
     await site.run(soak="0")
-    await site.book.change(1, lambda old: replace(old, phase=phase), fence=None)
+    await site.store.change(1, lambda old: replace(old, phase=phase), fence=None)
 
 
 async def held_back(site: Site, kind: str, **arguments: str) -> JobId:
@@ -53,7 +53,7 @@ async def test_no_upgrade_opens_when_the_cluster_is_finalised_after_its_plan(ove
         await site.start(FINALIZE)
     await site.jobs.ask(roll, JobWish.RESUME, deadline=1e12)
     failed(await site.cluster.over(roll), "job.plan_changed", "finalis")
-    assert await site.book.history() == []
+    assert await site.store.history() == []
 
 
 @virtually
@@ -68,7 +68,7 @@ async def test_version_is_not_lowered_under_nodes_that_were_since_switched_by_ha
 async def test_rollback_is_refused_when_the_upgrade_skipped_a_series() -> None:
     site = Site()
     await finalized(site)
-    await site.book.change(1, lambda old: replace(old, source=FIRST), fence=None)
+    await site.store.change(1, lambda old: replace(old, source=FIRST), fence=None)
     assert "backup" in (await refused("release.skipped", site.start(ROLLBACK))).hint
 
 
@@ -99,7 +99,7 @@ async def test_upgrade_stays_finalised_when_the_way_back_closes_after_the_plan_o
     site = Site()
     await finalized(site, Phase.FINALIZING)
     back = await held_back(site, ROLLBACK)
-    await site.book.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)
+    await site.store.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)
     site.barred = SafetyRefused("migration.irreversible", "it cannot be taken back")
     await site.jobs.ask(back, JobWish.RESUME, deadline=1e12)
     failed(await site.cluster.over(back), "migration.irreversible", "")
@@ -166,7 +166,7 @@ async def test_upgrade_goes_back_when_its_canary_is_no_member_any_more() -> None
     await site.until(lambda: site.has_records("upgrade.run"))
     await site.jobs.ask(job, JobWish.CANCEL, deadline=1e12)
     await site.cluster.over(job)
-    await site.book.change(1, lambda old: replace(old, canary="n9"), fence=None)
+    await site.store.change(1, lambda old: replace(old, canary="n9"), fence=None)
     failed(await resumed(site), "upgrade.rolled_back", "n9 failed: it was removed")
 
 
@@ -242,5 +242,5 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
 async def test_node_gets_its_clients_back_soon_when_it_took_long_to_leave() -> None:
     site = Site()
     await site.run(soak="0", leave="60")
-    away_ms = [one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.book.passages(1)]
+    away_ms = [one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.store.passages(1)]
     assert 0 < max(away_ms) <= 1000 * (START_SECONDS + CATCH_UP_SECONDS + 2 * node_upgrader.POLL_SECONDS)

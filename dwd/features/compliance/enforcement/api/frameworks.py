@@ -14,7 +14,7 @@ from dwd.base.formats.compliance import CheckId, Scope
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.proposal import Proposal, Texts
 from dwd.base.units import first_few
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, place_of
 from dwd.features.compliance.enforcement.floors import unmet

@@ -16,7 +16,7 @@ from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import counted
-from dwd.features.backup.wiring import dr_context
+from dwd.features.backup.context import dr_context
 from dwd.features.compliance.classification.disposal.certificates import Certificates
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.reports.core.incidents import CLOSED

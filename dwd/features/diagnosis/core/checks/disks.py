@@ -8,12 +8,11 @@ from collections.abc import Iterator
 from dwd.base.units import counted, first_few, format_bytes, format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
-from dwd.features.diagnosis.core.machine import Disk
+from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 
 SYNC_SECONDS_MAX = 0.05
 """Even a spinning disk without a cache syncs in half of this."""
 FULL_WARNING = 0.85
-FULL_CRITICAL = 0.95
 """With the default reserve a device takes no more writes from here on."""
 VOLATILE = frozenset({"tmpfs", "ramfs"})
 REMOTE = ("nfs", "cifs", "smb", "9p", "ceph", "fuse")

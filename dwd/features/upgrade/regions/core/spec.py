@@ -40,8 +40,8 @@ class RolloutSpec:
 def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     """Parses a job's arguments. Raises InvalidArgument."""
     roll = {name: value for name, value in arguments.items() if name not in _OWN}
-    order = parse_spec(roll)
-    if order.canary:
+    spec = parse_spec(roll)
+    if spec.canary:
         raise bad_arguments("an upgrade of regions takes no canary", "each region chooses its own")
     hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
     if hold is None or hold > DAY_SECONDS:
@@ -53,7 +53,7 @@ def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     if len(set(regions)) < len(regions):
         raise bad_arguments("a region is named twice", "name each once, in the order of their turns")
     return RolloutSpec(
-        target=order.target,
+        target=spec.target,
         regions=regions,
         hold_seconds=hold,
         gates=tuple(rung for rung in RAMP_WEIGHTS if str(rung) in gates),

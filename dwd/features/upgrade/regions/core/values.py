@@ -12,6 +12,7 @@ from dwd.features.upgrade.core.values import Phase
 
 REGIONS = "upgrade.regions"
 """The kind of the job."""
+CONSENTS = "upgrade.consent"
 FULL = 100
 RAMP_WEIGHTS = (5, 10, 25, 50, 75, FULL)
 """The weights by which a region gets its clients back, in percent of its usual one."""

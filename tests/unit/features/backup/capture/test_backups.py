@@ -25,6 +25,7 @@ from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import RPO, BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import Outcome, Repo, VerifyResult, gaps, policies, repos, verify_results
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.reader import Reader
@@ -46,6 +47,7 @@ from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.runtime.pacing import PACE_FULL
 from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import USER, later
 from tests.fakes.waiting import PATIENCE_SECONDS
@@ -66,7 +68,7 @@ class Scene:
         self.rng = random.Random(1)
 
     async def call(self, method: str, **fields: Any) -> Any:
-        context: Any = SimpleNamespace(dr=self.parts)
+        context: Any = FakeContext(components={dr_context: self.parts})
         request = getattr(pb, f"{method}Request")(name="p", **fields)
         return await getattr(backups.BackupsServicer(context), method)(request, None)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,6 +15,7 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.shipper import Shipper
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.maintenance import prune_job
@@ -28,6 +28,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import repositories_pb2 as pb
 from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import soon
 from tests.fakes.regions import USER
 
@@ -44,7 +45,9 @@ class Keep:
 
     async def call(self, method: str, name: str = "r", **fields: Any) -> Any:
         parts = self.parts
-        context: Any = SimpleNamespace(dr=parts, meta=parts.meta, node=parts.node, cluster=parts.cluster)
+        context: Any = FakeContext(
+            components={dr_context: parts}, meta=parts.meta, node=parts.node, cluster=parts.cluster
+        )
         request = getattr(pb, f"{method}Request")(name=name, **fields)
         return await getattr(repositories.RepositoriesServicer(context), method)(request, None)
 

@@ -17,7 +17,6 @@ from dwd.features.backup.capture import status
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, repos
-from dwd.features.backup.catalogue.lookup import lacks_directory
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.prune_plan import choose
 from dwd.features.backup.maintenance.repo_scan import RepoScan
@@ -26,6 +25,7 @@ from dwd.features.backup.repository.chain import read_chain
 from dwd.features.backup.repository.core.segments import Segment, archived_at, hold_folder
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import Schedule, Scheduler, schedules
+from dwd.features.backup.startup import lacks_directory
 from dwd.runtime.private_files import write_private
 from tests.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep

@@ -16,6 +16,7 @@ from dwd.base.ids import stamp_of
 from dwd.base.json_form import to_json
 from dwd.base.versions import Versioning
 from dwd.features.backup.catalogue.entries import policies
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.writer import open_writer
@@ -23,6 +24,7 @@ from dwd.meta.core.control.rows import AtRest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
 from dwd.runtime.private_files import write_private
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import soon
 from tests.fakes.regions import USER
 from tests.unit.dwctl.conftest import Ran, dwctl
@@ -94,7 +96,9 @@ async def test_objects_under_a_key_that_was_disabled_since_are_extracted_with_a_
         return ran.code, sorted(one.name for one in (tmp_path / folder / BUCKET).iterdir()), "payroll" in ran.err
 
     parts = keep.parts
-    context: Any = SimpleNamespace(dr=parts, meta=parts.meta, deadline=soon, keyring=lambda: parts.ring)
+    context: Any = FakeContext(
+        components={dr_context: parts}, meta=parts.meta, deadline=soon, keyring=lambda: parts.ring
+    )
     write_private(key := tmp_path / "key", keep.identity.text().encode())
     await create_named_key(context, "payroll")
     await keep.put("salary", encryption=Encryption(mode=EncryptionMode.NAMED_KEY, named_key="payroll"))

@@ -31,6 +31,7 @@ from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.progress import Pending, pendings, status_lines
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.startup import LazyRestores
 from dwd.meta.core.control.commands import BeginDeleteBucket, FinishDeleteBucket, SetBucketDocument
 from dwd.meta.core.shard.restore.commands import PlaceVersions
 from dwd.meta.jobs.leased import LeasedJob
@@ -217,7 +218,7 @@ async def test_key_shows_nothing_when_its_latest_version_was_saved_without_bytes
 async def test_lock_holds_when_the_restore_starts_during_the_deletion(
     site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made, unplaced = await site.put("k", b"1", headers=HELD), InstantRestores.unplaced
+    made, unplaced = await site.put("k", b"1", headers=HELD), LazyRestores.unplaced
     await site.back_up()
     jobs = []
 
@@ -226,7 +227,7 @@ async def test_lock_holds_when_the_restore_starts_during_the_deletion(
         jobs.append(await halted.enter_async_context(fresh.halted_restore()))
         return found
 
-    monkeypatch.setattr(InstantRestores, "unplaced", overtaken)
+    monkeypatch.setattr(LazyRestores, "unplaced", overtaken)
     async with AsyncExitStack() as halted:
         await delete(fresh, made.version)
     assert ((await fresh.proof(jobs[0])).spared, await fresh.get("k")) == (0, b"1")
@@ -290,7 +291,7 @@ async def test_restore_is_given_up_when_its_backup_cannot_be_read(
         await fresh.plan(versions="none")
 
 
-@pytest.mark.parametrize("step", ["wished_view", "plan_restore"])
+@pytest.mark.parametrize("step", ["requested_view", "plan_restore"])
 async def test_restore_is_not_given_up_for_a_fault_of_the_cluster(site: Site, fresh: Site, step, monkeypatch) -> None:
     await site.put("k", b"1")
     await site.back_up()

@@ -97,9 +97,15 @@ class World:
         return MigrationEngine(meta=_Meta(node), nodes=self, clock=node.clock, offline=self.offline, known=self.known)
 
     def kinds(self, node: JobNode) -> tuple[JobKind, JobKind]:
-        book = UpgradeStore(node, node.clock)
+        store = UpgradeStore(node, node.clock)
         parts = UpgradeContext(
-            node=node.id, meta=node, clock=node.clock, book=book, cluster=UNUSED, method=Method.SLOTS, switcher=_silent
+            node=node.id,
+            meta=node,
+            clock=node.clock,
+            store=store,
+            cluster=UNUSED,
+            method=Method.SLOTS,
+            switcher=_silent,
         )
         return FinalizeKind(parts, self.engine(node)), _BackKind(self.engine(node))
 

@@ -49,13 +49,13 @@ class Machine:
         self.root = root
         self.index = Store(scope=Scope.DEVICE_INDEX, path=root / "d0" / "index.sqlite")
         self.archive = Store(scope=Scope.ARCHIVE, path=root / "metrics.sqlite")
-        self.ledger = MigrationHistory(OsFiles(), root / "migrations")
+        self.history = MigrationHistory(OsFiles(), root / "migrations")
 
     def migrator(self, *migrations: Reformatting, files: Files | None = None, vfs: str = "") -> Migrator:
         files = files or OsFiles()
         ledger = MigrationHistory(files, self.root / "migrations")
         catalogue = Catalogue(migrations or (ENDS,))
-        return Migrator(catalogue=catalogue, ledger=ledger, files=files, vfs=vfs, clock=ManualClock(), by="ann")
+        return Migrator(catalogue=catalogue, history=ledger, files=files, vfs=vfs, clock=ManualClock(), by="ann")
 
     def forward(self, *migrations: Reformatting) -> list[Run]:
         return self.migrator(*migrations).migrate([self.index, self.archive], NEXT, FORWARD)
@@ -103,11 +103,11 @@ def test_store_is_the_same_when_it_goes_forward_back_and_forward(machine: Machin
     assert codes(machine.forward()) == ["done"]
     after = dump(machine.index.path)
     assert (after["user_version"], len(after["ends"]), after["journal_mode"]) == ([(3,)], ROWS, [("wal",)])
-    (row,) = machine.ledger.rows()
+    (row,) = machine.history.rows()
     assert (row.number, row.checksum, row.by) == (ENDS.number, ENDS.description.checksum, "ann")
     assert machine.forward() == []
     assert codes(machine.backward()) == ["done"]
-    assert (dump(machine.index.path), machine.ledger.rows(), machine.backward()) == (before, [], [])
+    assert (dump(machine.index.path), machine.history.rows(), machine.backward()) == (before, [], [])
     assert codes(machine.forward()) == ["done"]
     assert (dump(machine.index.path), machine.copies()) == (after, [])
 
@@ -116,7 +116,7 @@ def test_nothing_runs_when_the_active_version_does_not_allow_it(machine: Machine
     assert machine.migrator().migrate([machine.index], NOW, FORWARD) == []
     machine.forward()
     assert machine.migrator().migrate([machine.index], NEXT, BACKWARD) == []
-    assert len(machine.ledger.rows()) == 1
+    assert len(machine.history.rows()) == 1
 
 
 def test_migrations_run_in_order_when_a_store_is_two_formats_behind(machine: Machine) -> None:
@@ -172,9 +172,9 @@ def test_ledger_never_lacks_a_migration_when_the_disk_dies_at_any_step(machine: 
         files.steps = step
         if codes(copy.migrator(files=files).migrate([copy.index], NEXT, FORWARD)) == ["done"]:
             break
-        assert dump(copy.index.path) == before or copy.ledger.rows()
+        assert dump(copy.index.path) == before or copy.history.rows()
         copy.backward()
-        assert (dump(copy.index.path), copy.ledger.rows(), copy.copies()) == (before, [], [])
+        assert (dump(copy.index.path), copy.history.rows(), copy.copies()) == (before, [], [])
     assert step >= 5
 
 
@@ -202,7 +202,7 @@ def test_store_is_untouched_when_the_disk_fills_in_mid_migration(machine: Machin
             if outcome == ["done"]:
                 break
             assert outcome == ["migration.no_space"]
-            assert (dump(machine.index.path), machine.ledger.rows(), machine.copies()) == (before, [], [])
+            assert (dump(machine.index.path), machine.history.rows(), machine.copies()) == (before, [], [])
     finally:
         vfs.unregister()
     assert full_from[0] > 30
@@ -224,7 +224,7 @@ def test_store_is_untouched_and_others_go_on_when_the_last_row_fails(tmp_path: P
     before = machine.index.path.read_bytes()
     assert codes(machine.forward(ENDS, PREFIXED)) == ["migration.failed", "done"]
     assert machine.index.path.read_bytes() == before
-    assert ([row.number for row in machine.ledger.rows()], machine.copies()) == ([PREFIXED.number], [])
+    assert ([row.number for row in machine.history.rows()], machine.copies()) == ([PREFIXED.number], [])
 
 
 def test_store_is_untouched_when_the_verification_fails(machine: Machine) -> None:
@@ -242,7 +242,7 @@ def test_way_back_is_refused_with_the_reason_when_there_is_none(machine: Machine
     (refused,) = machine.backward(PREFIXED)
     assert refused.error is not None
     assert "Nobody wrote a way back" in refused.error.message
-    assert len(machine.ledger.rows()) == 1
+    assert len(machine.history.rows()) == 1
 
 
 def test_device_is_left_alone_when_another_process_has_it(machine: Machine) -> None:
@@ -257,14 +257,14 @@ def test_store_is_passed_over_when_it_is_damaged(machine: Machine) -> None:
 
 def test_binary_is_refused_when_it_lacks_a_migration_or_has_it_changed(machine: Machine) -> None:
     machine.forward()
-    machine.ledger.require_known(Catalogue((ENDS,)))
+    machine.history.require_known(Catalogue((ENDS,)))
     changed = replace(ENDS, forward=replace(ENDS.forward, finish=()))
     for migrations, code in (((changed,), "migration.checksum_changed"), ((), "migration.unknown")):
         with pytest.raises(VersionRefused, match=code):
-            machine.ledger.require_known(Catalogue(migrations))
+            machine.history.require_known(Catalogue(migrations))
     next((machine.root / "migrations").iterdir()).write_text("{")
     with pytest.raises(Corrupt, match="ledger_damaged"):
-        machine.ledger.rows()
+        machine.history.rows()
 
 
 def test_dry_run_counts_and_changes_nothing_when_the_daemon_has_the_store(machine: Machine) -> None:
@@ -272,7 +272,7 @@ def test_dry_run_counts_and_changes_nothing_when_the_daemon_has_the_store(machin
     with closing(lock_directory(machine.index.path.parent)), imaging(machine.root / "images") as images:
         (tried,) = machine.migrator().rehearse([machine.index, machine.archive], NOW, images)
     assert (tried.direction, tried.target, tried.rows, tried.error) == (FORWARD, machine.index.path, ROWS, None)
-    assert (dump(machine.index.path), machine.ledger.rows()) == (before, [])
+    assert (dump(machine.index.path), machine.history.rows()) == (before, [])
 
 
 def test_dry_run_fails_when_only_the_device_lacks_room(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

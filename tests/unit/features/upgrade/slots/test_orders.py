@@ -30,12 +30,12 @@ from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.pki.identity import Identity
 from dwd.net.rpc.channels import Channels
-from dwd.node import supervision
-from dwd.node.activation import activate
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.data_marker import write_marker
 from dwd.node.paths import paths_of, save_peers
+from dwd.node.upgrade import supervision
+from dwd.node.upgrade.activation import activate
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.notify import Notifier
 from dwd.runtime.os_files import OsFiles

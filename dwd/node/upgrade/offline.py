@@ -34,8 +34,8 @@ def stores_of(settings: Settings) -> tuple[Store, ...]:
 
 
 def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs: str = "") -> Migrator:
-    ledger = MigrationHistory(files, paths_of(settings).migrations)
-    return Migrator(catalogue=OFFLINE, ledger=ledger, files=files, vfs=vfs, clock=clock, by=by)
+    history = MigrationHistory(files, paths_of(settings).migrations)
+    return Migrator(catalogue=OFFLINE, history=history, files=files, vfs=vfs, clock=clock, by=by)
 
 
 @asynccontextmanager
@@ -43,7 +43,7 @@ async def migrated(node_context: NodeContext) -> AsyncIterator[None]:
     """Raises VersionRefused where the ledger has what this binary has not. A migration that fails is only logged."""
     settings, files = node_context.settings, node_context.files
     migrator = migrator_of(settings, files, node_context.clock, by="daemon", vfs=node_context.vfs)
-    migrator.ledger.require_known(migrator.catalogue)
+    migrator.history.require_known(migrator.catalogue)
 
     def migrate(direction: Direction) -> None:
         try:

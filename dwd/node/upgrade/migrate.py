@@ -15,9 +15,9 @@ from dwd.features.upgrade.offline.migrator import Direction, Migrator, Run
 from dwd.node.config.load import load_with_former_names
 from dwd.node.config.settings import Settings
 from dwd.node.data_marker import DataMarker, read_marker
-from dwd.node.offline import migrator_of, stores_of
 from dwd.node.ownership import become_owner, caller
 from dwd.node.paths import claim_data, paths_of
+from dwd.node.upgrade.offline import migrator_of, stores_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 
@@ -42,7 +42,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     marker = read_marker(files, paths.owner)
     require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
     migrator = migrator_of(settings, files, SystemClock(), by=caller(env))
-    migrator.ledger.require_known(migrator.catalogue)
+    migrator.history.require_known(migrator.catalogue)
     notes = [
         str(name.fault) for name in former if name.found.isupper() or (name.version > marker.version and not dry_run)
     ]
@@ -59,7 +59,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
         except Conflict:
             if any(migrator.catalogue.of(store.scope) for store in stores_of(settings)):
                 notes.append("the daemon runs, so its stores were left alone: it migrates them when it restarts")
-    return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.ledger.rows())
+    return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.history.rows())
 
 
 def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) -> list[Run]:

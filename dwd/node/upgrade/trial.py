@@ -32,8 +32,8 @@ from dwd.net.pki import identity as identities
 from dwd.node import data_marker
 from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
-from dwd.node.offline import migrator_of, stores_of
 from dwd.node.paths import check_owner, paths_of
+from dwd.node.upgrade.offline import migrator_of, stores_of
 from dwd.raft.core.types import EntryKind
 from dwd.raft.log.bounds import SEGMENT_BYTES
 from dwd.raft.log.startup import open_log
@@ -81,7 +81,7 @@ class Trial:
         version = None
         with self._trying(_DATA):
             if files.exists(paths.data) and check_owner(files, paths, cluster=who.cluster_id, node=who.node_id):
-                self._migrator.ledger.require_known(self._migrator.catalogue)
+                self._migrator.history.require_known(self._migrator.catalogue)
                 Epochs(files, paths.recovery, self._clock).require_unfenced()
                 version = data_marker.read_marker(files, paths.owner).version
             else:

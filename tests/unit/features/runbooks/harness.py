@@ -10,15 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
 
-from dwd.api.admin.services import servicers
 from dwd.api.admin.tokens import list_tokens, role_of_bearer
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import require_method
 from dwd.base.ids import parse_job_name
-from dwd.features.runbooks.api.local_admin import LocalAdmin
+from dwd.features.backup.context import dr_context
 from dwd.features.runbooks.run_job import RunbookKind
+from dwd.features.runbooks.wiring import job_kinds, runbook_context
 from dwd.meta.core.control.commands import AddOperator
 from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.control.rows import Role
@@ -34,6 +33,7 @@ from dwd.pb.admin.v1 import runbooks_pb2 as pb
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 from tests.fakes.dr_node import DrNode, dr_node
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import CLOCK, soon
 
 PEOPLE = {"ann": Role.ADMIN, "bob": Role.ADMIN, "cat": Role.ADMIN, "otto": Role.OPERATOR, "ida": Role.AUDITOR}
@@ -58,16 +58,28 @@ class Chore:
         """Has nothing to undo."""
 
 
-class Desk:
+class Harness:
     """Jobs are only taken while a test waits in `until`."""
 
     def __init__(self, node: DrNode, tasks: Tasks) -> None:
-        self.parts = parts = replace(node.parts, jobs=lambda: self.book)
-        self.meta, hooks = parts.meta, webhooks(parts.meta.view, parts.ring)
-        kinds = (RunbookKind(parts, hooks), Chore())
-        self.book: JobStore = JobStore(meta=self.meta, kinds=kinds, clock=CLOCK)
+        self.meta, self.middleware = node.parts.meta, Middleware()
+        self.jobs = JobStore(meta=self.meta, kinds=(), clock=CLOCK)
+        self.context: Any = FakeContext(
+            meta=self.meta,
+            clock=CLOCK,
+            jobs=self.jobs,
+            deadline=lambda *_: soon(),
+            role_of=self._role_of,
+            keyring=lambda: node.parts.ring,
+            middleware=self.middleware,
+            regions=SimpleNamespace(webhooks=webhooks(self.meta.view, node.parts.ring)),
+            components={dr_context: replace(node.parts, jobs=self.jobs)},
+        )
+        self.parts, kinds = runbook_context(self.context), (*job_kinds(self.context), Chore())
+        for kind in kinds:
+            self.jobs.add(kind)
         self.runner = JobRunner(
-            node=parts.node,
+            node=node.parts.node,
             meta=self.meta,
             kinds=kinds,
             tasks=tasks,
@@ -76,23 +88,6 @@ class Desk:
             options=JobOptions(at_once=1, lease=300.0),
             endless=frozenset({RunbookKind.name}),
         )
-        self.context: Any = SimpleNamespace(
-            meta=self.meta,
-            clock=CLOCK,
-            dr=parts,
-            jobs=self.book,
-            deadline=lambda *_: soon(),
-            role_of=self._role_of,
-            keyring=lambda: parts.ring,
-            history=None,
-            advisories=None,
-            reviews=None,
-            custody=SimpleNamespace(history=None),
-            regions=SimpleNamespace(webhooks=hooks),
-        )
-        self._servicers = {type(one).__name__: one for one in servicers(self.context, Mock())}
-        self.middleware = Middleware()
-        parts.admin.plug(LocalAdmin(self.context, self._servicers.values(), self.middleware))
 
     def _role_of(self, peer: Peer) -> Role:
         return role_of_bearer(self.meta.view, peer) if peer.kind is PeerKind.BEARER else PEOPLE[peer.name]
@@ -110,7 +105,7 @@ class Desk:
         require_method(self._role_of(peer), PREFIX + method)
         service, name = method.split("/")
         with calling(peer):
-            return await getattr(self._servicers[f"{service}Servicer"], name)(request, None)
+            return await getattr(await self.context.servicer(service), name)(request, None)
 
     async def start(self, steps: str, by: str = "ann", **more: Any) -> str:
         return str((await self.call(by, "Runbooks/StartRunbook", order(steps, **more))).job)
@@ -119,14 +114,14 @@ class Desk:
         return await self.call(by, f"Runbooks/{method}", pb.RunbookWord(job=job, **word))
 
     async def cancel(self, job: str) -> None:
-        await self.book.ask(parse_job_name(job), JobWish.CANCEL, deadline=soon())
+        await self.jobs.ask(parse_job_name(job), JobWish.CANCEL, deadline=soon())
 
     async def until(self, job: str, holds: Callable[[Any], object], by: str = "cat") -> Any:
         """Returns the run once the condition holds, or it is over."""
         async with asyncio.timeout(120):
             while True:
                 await self.runner.work()
-                over = (await self.book.get(parse_job_name(job), deadline=soon())).over
+                over = (await self.jobs.get(parse_job_name(job), deadline=soon())).over
                 run = await self.call(by, "Runbooks/GetRunbookRun", pb.GetRunbookRunRequest(job=job))
                 if over or holds(run):
                     return run
@@ -154,11 +149,11 @@ def mark(name: str, more: str = "") -> str:
 
 
 @asynccontextmanager
-async def open_desk(root: Path) -> AsyncIterator[Desk]:
+async def open_harness(root: Path) -> AsyncIterator[Harness]:
     failures: list[BaseException] = []
     async with dr_node(root) as node, Tasks("runs", lambda _, error: failures.append(error)) as tasks:
-        desk = Desk(node, tasks)
+        harness = Harness(node, tasks)
         for name, role in PEOPLE.items():
-            await desk.admit(name, role)
-        yield desk
+            await harness.admit(name, role)
+        yield harness
     assert not failures

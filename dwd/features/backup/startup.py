@@ -1,0 +1,76 @@
+"""Installs the checks that apply from the first request on. Each loads its code when it has something to check."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from dwd.features.backup.context import DrContext, dr_context
+from dwd.features.backup.usage import has_restores, runs_restore, starts_from_backup
+from dwd.features.context import FeatureContext
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.jobs.runner import JobRunner
+from dwd.objects.buckets import require_restored
+from dwd.objects.regions_port import RemoteSource
+from dwd.objects.restores_port import Restores
+from dwd.runtime import lazy
+
+_RESTORES = "dwd.features.backup.wiring:instant_restores"
+
+
+def start(context: FeatureContext) -> None:
+    dr = dr_context(context)
+    dr.meta.deletion_finalizers.append(partial(_keep_key, dr))
+    dr.meta.deletion_checks.append(partial(require_restored, dr.objects))
+    dr.objects.restores.port = LazyRestores(context)
+    context.get(JobRunner).is_unfit = partial(lacks_directory, dr)
+    if was_ordered := starts_from_backup(context):
+        lazy.load_now("dwd.features.backup.wiring:bootstrap_workers")(context)  # a damaged file stops the start
+
+    def why_not_ready() -> str:
+        """The first node knows of the restore before the control group does."""
+        is_pending = dr.meta.view.topology_or_none() and dr.meta.view.has_records("restore.pending")
+        why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""
+        return why or ("this cluster is still to be restored" if was_ordered and starts_from_backup(context) else "")
+
+    context.health.add_ready("restore", why_not_ready)
+
+
+class LazyRestores:
+    """Implements `Restores` until a request or a job first needs `InstantRestores`, which then replaces it."""
+
+    def __init__(self, context: FeatureContext) -> None:
+        self._context = context
+
+    def are_running(self) -> bool:
+        return runs_restore(self._context)
+
+    async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
+        restores = await self._load()
+        return await restores.find(row, key, version, deadline=deadline) if restores.are_running() else None
+
+    def cover(self, row: BucketRow, key: str) -> bool:
+        return has_restores(self._context) and lazy.load_now(_RESTORES)(self._context).cover(row, key)
+
+    async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        if not has_restores(self._context):
+            return None
+        return await (await self._load()).unplaced(row, key, version, deadline=deadline)
+
+    async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        return has_restores(self._context) and await (await self._load()).has_unplaced(row, deadline=deadline)
+
+    async def _load(self) -> Restores:
+        restores: Restores = await self._context.build(_RESTORES)
+        return restores
+
+
+async def _keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
+    if dr.meta.view.has_records("backup.track"):
+        await (await lazy.load("dwd.features.backup.capture.deleted_buckets:keep_key"))(dr, row, deadline)
+
+
+async def lacks_directory(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
+    reference = "dwd.features.backup.catalogue.lookup:lacks_directory"
+    return kind.startswith("backup.") and await (await lazy.load(reference))(dr, arguments)

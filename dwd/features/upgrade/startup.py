@@ -1,0 +1,34 @@
+"""Serves what other nodes and regions ask about upgrades, from the start of the node."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.registry import REGISTERED, SERVICES
+from dwd.base.regions import Region
+from dwd.features.context import FeatureContext
+from dwd.features.upgrade.config import Upgrade
+from dwd.features.upgrade.kubernetes.config import Kubernetes
+from dwd.features.upgrade.migrations.local import LocalMigrations
+from dwd.features.upgrade.regions.messages import REQUESTS
+from dwd.features.upgrade.rpc.migrations import MigratingService
+from dwd.meta.store.databases import Databases
+from dwd.net.rpc.server import RpcServer
+from dwd.runtime import lazy
+
+
+async def start(context: FeatureContext) -> None:
+    async def answer(asker: Region, request: object) -> object:
+        return await (await context.build("dwd.features.upgrade.wiring:region_agent")).answer(asker, request)
+
+    for kind in REQUESTS:
+        context.regions.links.serve(kind, answer)
+    databases, scratch, clock = context.get(Databases), context.paths.scratch, context.clock
+    local = LocalMigrations(host=context.host, databases=databases, files=context.files, scratch=scratch, clock=clock)
+    context.get(RpcServer).add(MigratingService(local).register)
+    if context.get(Kubernetes).stateful_set:
+        context.workers.add(await context.build("dwd.features.upgrade.kubernetes.wiring:token_issuer"))
+    if context.get(Upgrade).hook is not None:
+        # Any node's hook may replace this installation. After that, this process can load nothing.
+        for service in (*REGISTERED["upgrade"].services, SERVICES["Admin"], SERVICES["Jobs"]):
+            await lazy.load(service.build)
+        for extension in REGISTERED["upgrade"].extensions:
+            await lazy.load(extension.reference)

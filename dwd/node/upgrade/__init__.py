@@ -1,0 +1,1 @@
+"""Applies the upgrade feature to this node's settings and directories: slots, trials and offline migrations."""

@@ -1,0 +1,72 @@
+"""Backups, drills, runbooks and upgrades are loaded when they have work, and no earlier."""
+
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from dwd.features.backup import schedules
+from dwd.features.backup.capture.policy_cursors import TRACK_KIND
+from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND
+from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.features.backup.feature import FEATURE as BACKUP
+from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
+from dwd.features.backup.restore.progress import PENDING
+from dwd.features.drills.feature import FEATURE as DRILLS
+from dwd.features.drills.injections import INJECTION_KIND
+from dwd.features.drills.scratch.directory import _PREFIX
+from dwd.features.drills.watch import SCHEDULES
+from dwd.features.upgrade.feature import FEATURE as UPGRADE
+from dwd.features.upgrade.store import UPGRADES
+from dwd.objects import deleted_keys
+from dwd.runtime.config.paths import Paths
+from tests.fakes.features import FakeContext
+
+
+@pytest.fixture
+def paths(tmp_path):
+    return Paths(identity=tmp_path, data=tmp_path)
+
+
+def due(paths, record=""):
+    view = SimpleNamespace(has_records=lambda kind: f"{record}/".startswith(f"{kind}/"), live_jobs=tuple)
+    context = FakeContext(meta=SimpleNamespace(view=view), paths=paths)
+    workers = (*BACKUP.workers, *DRILLS.workers, *UPGRADE.workers)
+    return {one.name for one in workers if one.exists(context) and one.when(context)}
+
+
+@pytest.mark.parametrize(
+    ("record", "workers"),
+    [
+        ("", set()),
+        (schedules.KIND, {"dr.schedule"}),
+        (f"{schedules.KIND}/{SCHEDULES}key-loss", {"dr.schedule", "drill.watch"}),
+        (TRACK_KIND, {"backup.archive", "backup.holds"}),
+        (deleted_keys.KIND, {"backup.holds"}),
+        (POLICY_KIND, {"backup.watch"}),
+        (REPO_KIND, {"backup.verdicts"}),
+        *((kind, {"restore.sweep"}) for kind in (ATTEMPT_KIND, PENDING, PAUSED)),
+        ("drill.canary", {"dr.canary"}),
+        ("drill.verdict", {"drill.watch"}),
+        (INJECTION_KIND, {"dr.drill_janitor"}),
+        (UPGRADES, {"upgrade.tend"}),
+    ],
+)
+def test_workers_start_when_their_records_exist(paths, record, workers):
+    assert due(paths, record) == workers
+
+
+def test_workers_start_when_files_were_left_for_them(paths):
+    (paths.scratch / f"{_PREFIX}1").mkdir(parents=True)
+    paths.restore_order.touch()
+    assert due(paths) == {"dr.founding", "dr.drill_janitor"}
+
+
+@pytest.mark.slow
+def test_no_job_is_imported_when_a_node_starts_and_reports_its_status():
+    modules = "backup.startup drills.feature runbooks.feature upgrade.startup upgrade.why upgrade.regions.weight"
+    code = "".join(f"import dwd.features.{one};" for one in modules.split()) + "import sys; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    heavy = ("backup.repository", "backup.capture", "drills.job", "runbooks.core", "upgrade.roll", "diagnosis")
+    assert [one for one in loaded if one.removeprefix("dwd.features.").startswith(heavy)] == []
