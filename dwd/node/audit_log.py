@@ -1,4 +1,4 @@
-"""The audit trail on one node: its recorder, its reader, and the workers behind them."""
+"""The audit log on one node: its recorder, its reader, and the workers behind them."""
 
 from __future__ import annotations
 
@@ -34,25 +34,25 @@ async def open_trail(
     meta: MetaClient,
     local: LocalGroups,
     peers: Peers,
-    audit: StateChecker,
+    checker: StateChecker,
 ) -> AsyncIterator[AuditContext]:
-    """Whatever notes acts has to stop first, so that its last acts are sent or spooled."""
-    node, clock, audits = node_context.identity.node_id, node_context.clock, GrpcStateCheck(network.channels)
+    """Whatever notes events has to stop first, so that its last events are sent or spooled."""
+    node, clock, remote = node_context.identity.node_id, node_context.clock, GrpcStateCheck(network.channels)
 
     async def suspect(holder: NodeId, why: str) -> None:
         if holder == node:
-            audit.suspect(AUDIT_GROUP, NO_REPLICA, why)
+            checker.suspect(AUDIT_GROUP, NO_REPLICA, why)
         else:
-            await audits.suspect(holder, AUDIT_GROUP, NO_REPLICA, why, seconds=SUSPECT_SECONDS)
+            await remote.suspect(holder, AUDIT_GROUP, NO_REPLICA, why, seconds=SUSPECT_SECONDS)
 
     recorder = Recorder(node=node, meta=meta, spool=Spool(node_context.files, node_context.paths.audit), clock=clock)
     founder = Bootstrapper(node=node, meta=meta, host=host, ring=node_context.keyring, clock=clock)
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
     keys = Keys(meta=meta, ring=node_context.keyring, clock=clock)
-    parts = AuditContext.of(recorder, founder, keys, replicas, meta, clock)
-    audit.on_wrong.append(parts.found_wrong)
+    audit = AuditContext.of(recorder, founder, keys, replicas, meta, clock)
+    checker.on_wrong.append(audit.found_wrong)
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))
-        stack.enter_context(metrics.exported(recorder.standing))
+        stack.enter_context(metrics.exported(recorder.status))
         async with recorder.running(node_context.on_fatal):
-            yield parts
+            yield audit

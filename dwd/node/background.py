@@ -243,13 +243,11 @@ class Background:
             certificate_worker(context, self.network, self.metadata),
             LayoutWorker(meta=meta, topology=self.topology, clock=clock, settle_seconds=blocks.layout_settle_seconds),
             FenceWorker(local=self.storage.fragments, meta=meta),
-            self.metadata.trail_parts.founder,
             wakes_on=WATCHED,
         )
         self._run(
             RetireWorker(meta=meta, clock=clock, after_seconds=blocks.layout_retire_seconds),
             reporter(node, meta, self.metadata.host, self.healing, clock),
-            self.metadata.trail_parts.root_signer,
             FenceSweeper(meta=meta, clock=clock),
             self.survival.autopilot,
             self.survival.maintenance,

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
 from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec
-from dwd.base.errors import InvariantViolation
+from dwd.base.errors import Busy, InvariantViolation
 from dwd.base.ids import JobId
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.state import Part
@@ -16,6 +16,7 @@ from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, RunningJob
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.view import WATCHED
 from dwd.runtime import lazy
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker
 
 UNUSED_SECONDS = 30.0
@@ -50,8 +51,11 @@ async def running_workers(context: FeatureContext, features: Iterable[Feature]) 
         for worker in workers:
             if worker.is_due():
                 runner.wake(worker.name)
+                with suppress(Busy):  # a paused worker is built too, because its gauges raise alerts
+                    _ = loads.spawn(worker.load(), name=worker.name)
 
-    async with AsyncExitStack() as stack:
+    # A load that fails here is repeated and reported by `LazyWorker.work`.
+    async with Tasks("loads", lambda _name, _error: None) as loads, AsyncExitStack() as stack:
         for worker in workers:
             runner.add(worker, pace=worker.spec.pace)
             stack.push_async_callback(runner.stop, worker.name)
@@ -76,9 +80,12 @@ class LazyWorker:
         context = self._context
         return self._worker is None and context.meta.view.topology_or_none() is not None and self.spec.when(context)
 
-    async def work(self) -> Progress:
+    async def load(self) -> None:
         if self.is_due():
             self._worker = await _built(self.spec, self._context)
+
+    async def work(self) -> Progress:
+        await self.load()
         return Progress.IDLE if self._worker is None else await self._worker.work()
 
 

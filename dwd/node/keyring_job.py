@@ -18,7 +18,7 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.ids import NodeId, hex_id
-from dwd.features.compliance.classification.rotations import note_rotation
+from dwd.cluster.keyring_rotation import note_rotation
 from dwd.meta.core.control.commands import RetireKeys, RewrapBoxes, RotateKeyring
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Liveness, SealedBox, SealedRing

@@ -5,16 +5,21 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.settings.declaration import AnySetting
 from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.context import RetentionContext
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.full_log import FullLog
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.meta.core.control.commands import SetSetting
+from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.worker import Progress
+from tests.fakes.features import FakeContext
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_audit_log import CLUSTER, MemoryAuditLog
 from tests.fakes.meta_nodes import CLOCK, soon
@@ -40,7 +45,7 @@ def act(at_ms: int = 1, **fields: Any) -> AuditEvent:
 
 def hot_history(trail: MemoryAuditLog) -> FullLog:
     """Returns the history of a trail that was never trimmed, which needs no node."""
-    return FullLog(cluster=CLUSTER, reader=trail, vault=UNUSED, clock=ManualClock())
+    return FullLog(cluster=CLUSTER, reader=trail, archive=UNUSED, clock=ManualClock())
 
 
 async def exported(history: FullLog, form: Form = Form.JSONL, **query: Any) -> bytes:
@@ -54,18 +59,24 @@ class Kept:
         self.node, self.clock = node, Calendar()
         self.trail = MemoryAuditLog(self.clock)
         self.recoveries = 0
-        self.custody = RetentionContext(
+        self.retention = RetentionContext(
             cluster=CLUSTER,
-            trail=self.trail,
+            audit=self.trail,
             reader=self.trail,
             meta=node.meta,
             objects=node.service,
-            remotes=remotes,
-            links=links,
             clock=self.clock,
             recoveries=lambda: self.recoveries,
         )
-        self.history, self.vault, self.anchors = self.custody.history, self.custody.vault, self.custody.anchors
+        self.history, self.archive = self.retention.history, self.retention.archive
+        self.context = FakeContext(
+            cluster=CLUSTER,
+            meta=node.meta,
+            clock=self.clock,
+            regions=SimpleNamespace(links=links),
+            components={retention_context: self.retention, Remotes: remotes},
+        )
+        self.anchors = anchors_of(self.context)
 
     async def write(self, *users: str) -> None:
         """Records an act of each user, a second apart, and signs a root."""
@@ -77,7 +88,7 @@ class Kept:
     async def settle(self, days: float = 0) -> None:
         """Lets days pass, and the sealer do all that it has to."""
         self.clock.advance(days * 86_400)
-        while await self.custody.archiver.work() is Progress.BUSY:
+        while await self.retention.archiver.work() is Progress.BUSY:
             continue
 
     async def set(self, setting: AnySetting, text: str) -> None:

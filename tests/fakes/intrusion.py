@@ -56,8 +56,8 @@ class Watched:
         self.writes = 0
         """Records that control would have been told to change."""
         self._policy = policy_of(self)
-        self._gate = LockoutFilter(self, self._policy, self.clock)
-        self.intrusion = IntrusionMiddleware(self._gate, self, b"the same in every run")
+        self._filter = LockoutFilter(self, self._policy, self.clock)
+        self.intrusion = IntrusionMiddleware(self._filter, self, b"the same in every run")
         self.intrusion.watching = True
         self.intrusion.plug(self.middleware)
 
@@ -90,12 +90,12 @@ class Watched:
         round_ = Round(
             now_ms=now_ms, policy=self._policy, directory=self, lockouts=self.lockouts, allowances=self.allowances
         )
-        finish(self.judge.judge(round_, [self.intrusion.tally.take()]))
+        finish(self.judge.judge(round_, [self.intrusion.activity.take()]))
         self.networks |= round_.learnt
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()
         self.findings += [one for one in round_.findings if self.judge.is_news(one, self.clock.monotonic())]
-        self._gate.follow(self._policy, self.lockouts.in_force(now_ms), self.allowances)
+        self._filter.follow(self._policy, self.lockouts.in_force(now_ms), self.allowances)
 
     def told(self) -> list[str]:
         return [f"{one.detector} {one.answer} {one.subject}" for one in self.findings]

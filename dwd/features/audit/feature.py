@@ -3,21 +3,15 @@
 from __future__ import annotations
 
 from dwd.api.admin.points import NODE_STATUS, SETTINGS_CHECKS, SYSTEM_BUCKETS
-from dwd.api.plugins.access import (
-    ADMIN,
-    AUDIT,
-    OPERATE,
-    READ,
-    STATUS,
-)
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.audit.recording.hook.levels import OBJECTS
-from dwd.features.audit.recording.quota import QUOTA
 from dwd.features.audit.retention.settings import SETTINGS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.points import SQL_TABLES
+from dwd.meta.view import WATCHED
 
 FEATURE = Feature(
     name="audit",
@@ -50,8 +44,14 @@ FEATURE = Feature(
             access={"AddSink": ADMIN, "ListSinks": READ, "RemoveSink": ADMIN, "TestSink": OPERATE},
         ),
     ),
-    workers=(WorkerSpec("siem.courier", "dwd.features.audit.siem.wiring:workers"),),
-    settings=(OBJECTS, QUOTA, *SETTINGS),
+    workers=(
+        WorkerSpec("audit.found", "dwd.features.audit.wiring:workers", wakes_on=WATCHED),
+        WorkerSpec("audit.roots", "dwd.features.audit.wiring:workers"),
+        WorkerSpec("audit.seal", "dwd.features.audit.retention.wiring:workers"),
+        WorkerSpec("audit.anchor", "dwd.features.audit.retention.anchors.wiring:workers", has_records("audit.anchor")),
+        WorkerSpec("siem.courier", "dwd.features.audit.siem.wiring:workers", has_records("siem.sink")),
+    ),
+    settings=(OBJECTS, *SETTINGS),
     admin_only=("audit.", "siem."),
     extensions=(
         SQL_TABLES.add("dwd.features.audit.sql_table:TABLE"),

@@ -11,16 +11,17 @@ from dwd.base.clock import Clock
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.core.space import Limit
+from dwd.features.audit.recording.hook.jobs import record_job_first
 from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.audit.recording.quota import Quota
 from dwd.features.audit.retention.guard import guard_audit_archive
-from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
 from dwd.meta.store.databases import Databases
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
+from dwd.runtime.worker import Worker
 
 
 def start(context: FeatureContext) -> None:
@@ -32,11 +33,15 @@ def start(context: FeatureContext) -> None:
     hook = install_audit_hook(middleware, context.get(AuditContext).recorder, meta.view, clock, quota.limit)
     context.workers.add(context.stack.enter_context(hook))
     middleware.checks.append(partial(guard_audit_archive, meta.view))
-    retention_context(context)
+    middleware.admin_checks.append(partial(record_job_first, middleware))
+
+
+def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    return context.get(AuditContext).founder, context.get(AuditContext).root_signer
 
 
 def add_status(context: FeatureContext, reply: Any) -> None:
-    status = context.get(AuditContext).recorder.standing()
+    status = context.get(AuditContext).recorder.status()
     reply.node.audit_lost = status.lost
     if status.stalled:
         reply.node.audit_waiting = status.waiting
@@ -44,15 +49,15 @@ def add_status(context: FeatureContext, reply: Any) -> None:
 
 @contextmanager
 def install_audit_hook(
-    middleware: Middleware, trail: AuditLog, view: ControlView, clock: Clock, refused: Callable[[], Limit]
+    middleware: Middleware, audit: AuditLog, view: ControlView, clock: Clock, refused: Callable[[], Limit]
 ) -> Iterator[RequestAuditor]:
     """Reports requests to the audit log. Yields the worker that closes each counting period."""
-    witness, levels = RequestAuditor(trail, clock, refused), Levels()
-    middleware.witness = witness
-    middleware.quotas.append(witness.limit)
-    middleware.observers.append(witness.observe)
+    auditor, levels = RequestAuditor(audit, clock, refused), Levels()
+    middleware.witness = auditor
+    middleware.quotas.append(auditor.limit)
+    middleware.observers.append(auditor.observe)
     middleware.demands.append(lambda request: levels.of(view.topology(), request.bucket))
     try:
-        yield witness
+        yield auditor
     finally:
-        witness.close_period()
+        auditor.close_period()

@@ -3,32 +3,22 @@
 from __future__ import annotations
 
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
-from dwd.api.plugins.access import (
-    ADMIN,
-    ADMINS,
-    AUDIT,
-    EVERYBODY,
-    OPERATE,
-    READ,
-    RUNNING,
-    Access,
-)
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.alerting.points import ALERT_RULES
-from dwd.features.compliance.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
-from dwd.features.compliance.enforcement.settings import LOGOFF
-from dwd.features.compliance.reports.settings import INCIDENT_SILENCE, REVIEW_INTERVAL
+from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL
+from dwd.features.compliance.usage import is_in_use, watches_settings
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
-_JOBS = "dwd.features.compliance.wiring:job_kinds"
+_WORKERS = "dwd.features.compliance.startup:workers"
 
 FEATURE = Feature(
     name="compliance",
-    needs=("audit", "backup", "drills", "intrusion", "slo", "vulnerabilities"),
-    start="dwd.features.compliance.wiring:compliance_context",
+    needs=("alerting", "audit", "backup", "drills", "intrusion", "runbooks", "slo", "vulnerabilities"),
+    start="dwd.features.compliance.startup:start",
     services=(
         Service(
             name="DataClasses",
@@ -106,21 +96,22 @@ FEATURE = Feature(
             },
         ),
     ),
-    jobs=(JobSpec("class.dispose", ADMINS, _JOBS),),
+    jobs=(JobSpec("class.dispose", ADMINS, "dwd.features.compliance.classification.disposal.wiring:job_kinds"),),
     workers=(
-        WorkerSpec("compliance.sessions", "dwd.features.compliance.wiring:workers"),
-        WorkerSpec("compliance.settings", "dwd.features.compliance.wiring:workers"),
-        WorkerSpec("compliance.checks", "dwd.features.compliance.wiring:workers"),
-        WorkerSpec("compliance.ends", "dwd.features.compliance.wiring:workers"),
+        WorkerSpec("compliance.sessions", _WORKERS, is_in_use),
+        WorkerSpec("compliance.settings", _WORKERS, watches_settings),
+        WorkerSpec("compliance.checks", _WORKERS, is_in_use),
+        WorkerSpec("compliance.ends", "dwd.features.compliance.startup:ended_protections"),
+        WorkerSpec("compliance.reviews", "dwd.features.compliance.reports.wiring:workers", has_records("review.head")),
     ),
     settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
     admin_only=("classes.", "compliance."),
     extensions=(
-        SETTINGS_CHECKS.add("dwd.features.compliance.wiring:check_settings"),
+        SETTINGS_CHECKS.add("dwd.features.compliance.enforcement.floors:require_compliant"),
         NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_switch"),
         GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),
         GUARDED_BUCKETS.add("dwd.features.compliance.enforcement.guards:is_under_a_framework"),
-        SESSION_LIMITS.add("dwd.features.compliance.wiring:logoff_seconds"),
+        SESSION_LIMITS.add("dwd.features.compliance.startup:logoff_seconds"),
         CONSOLE_PAGES.add("dwd.features.compliance.pages:PAGES"),
         ALERT_RULES.add("dwd.features.compliance.alerts:SECTIONS"),
     ),

@@ -30,13 +30,12 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     """One a node."""
 
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, self._worker = context, intrusion_worker(context)
 
     async def GetSecurityStatus(self, request: pb.GetSecurityStatusRequest, context: Context) -> pb.SecurityStatus:
-        monitor = intrusion_worker(self._context)
-        policy, leader = monitor.policy, monitor.leader()
+        policy, leader = self._worker.policy, self._worker.leader()
         status = pb.SecurityStatus(
-            watching=monitor.intrusion.watching,
+            watching=self._worker.intrusion.watching,
             judge=node_name(self._context.meta.view.topology(), leader) if leader else "",
             detectors=(
                 pb.DetectorSetting(
@@ -57,7 +56,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
             status.why_not = "some node runs a release that has no monitor"
         else:
             try:
-                status.failing.extend(_failing(await monitor.failing(ask=True)))
+                status.failing.extend(_failing(await self._worker.failing(ask=True)))
             except DwError as error:
                 status.why_not = error.message
         return status
@@ -65,7 +64,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def ListSecurityEvents(
         self, request: pb.ListSecurityEventsRequest, context: Context
     ) -> pb.ListSecurityEventsReply:
-        records, more = await intrusion_worker(self._context).findings.recorded(
+        records, more = await self._worker.findings.recorded(
             since_ms=max(0, self._context.clock.unix_ms() - 1000 * (request.seconds or DAY_SECONDS)),
             detector=operations.detector_named(request.detector) if request.detector else None,
             limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),
@@ -76,7 +75,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return self._lockouts(self._in_force())
 
     async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.LockoutsReply:
-        store, now_ms = intrusion_worker(self._context).store, self._context.clock.unix_ms()
+        store, now_ms = self._worker.store, self._context.clock.unix_ms()
         return self._lockouts(await operations.unlock(store, request.target, now_ms))
 
     async def ListAllowances(self, request: pb.ListAllowancesRequest, context: Context) -> pb.ListAllowancesReply:
@@ -85,7 +84,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def AddAllowance(self, request: pb.AddAllowanceRequest, context: Context) -> pb.Allowance:
         now_ms = self._context.clock.unix_ms()
         made = await operations.allow(
-            intrusion_worker(self._context).store,
+            self._worker.store,
             request.target,
             detectors=request.detectors,
             until_ms=request.seconds and now_ms + 1000 * request.seconds,
@@ -96,24 +95,20 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return _allowance(made)
 
     async def RemoveAllowance(self, request: pb.RemoveAllowanceRequest, context: Context) -> pb.Allowance:
-        return _allowance(await operations.disallow(intrusion_worker(self._context).store, request.target))
+        return _allowance(await operations.disallow(self._worker.store, request.target))
 
     async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
-        intrusion_worker(self._context).receive(decode_report(request))
+        self._worker.receive(decode_report(request))
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
-        return pb.TellFailingReply(failing=_failing(await intrusion_worker(self._context).failing(ask=False)))
+        return pb.TellFailingReply(failing=_failing(await self._worker.failing(ask=False)))
 
     def _in_force(self) -> list[Lockout]:
-        return Lockouts(intrusion_worker(self._context).store.lockouts()).in_force(self._context.clock.unix_ms())
+        return Lockouts(self._worker.store.lockouts()).in_force(self._context.clock.unix_ms())
 
     def _allowances(self) -> list[Allowance]:
-        return [
-            one
-            for one in intrusion_worker(self._context).store.allowances()
-            if one.holds(self._context.clock.unix_ms())
-        ]
+        return [one for one in self._worker.store.allowances() if one.holds(self._context.clock.unix_ms())]
 
     def _lockouts(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
         messages = map(_lockout, sorted(lockouts, key=lambda one: one.since_ms))
@@ -125,18 +120,18 @@ def _failing(counts: Iterable[tuple[str, int]]) -> list[pb.FailingAddress]:
 
 
 def _event(record: Record) -> pb.SecurityEvent:
-    act = record.act
+    event = record.act
     return pb.SecurityEvent(
         sequence=record.sequence,
-        unix_ms=act.at_ms,
-        detector=act.code,
-        subject=act.target,
-        seen=act.detail,
-        answer=act.after.partition(" ")[0],
-        account=act.user,
-        credential=act.credential,
-        address=act.address,
-        bucket=act.bucket,
+        unix_ms=event.at_ms,
+        detector=event.code,
+        subject=event.target,
+        seen=event.detail,
+        answer=event.after.partition(" ")[0],
+        account=event.user,
+        credential=event.credential,
+        address=event.address,
+        bucket=event.bucket,
     )
 
 

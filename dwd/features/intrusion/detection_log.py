@@ -30,8 +30,8 @@ _log = structlog.get_logger("dwd.monitor")
 class DetectionLog:
     """Each node has one, but only the control leader has detections to write."""
 
-    def __init__(self, trail: AuditLog, reader: AuditReader) -> None:
-        self._trail, self._reader = trail, reader
+    def __init__(self, audit: AuditLog, reader: AuditReader) -> None:
+        self._audit, self._reader = audit, reader
         for detector in TABLE:  # Prometheus sees no increase in a series that begins with its first finding
             _FOUND.add(0, detector=detector.value)
 
@@ -42,7 +42,7 @@ class DetectionLog:
         """Records an audit event with the detector as its code, the subject as its target and the action as `after`."""
         subject, lockout = finding.subject, finding.lockout
         done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
-        act = AuditEvent(
+        event = AuditEvent(
             at_ms=now_ms,
             kind=Kind.SYSTEM,
             outcome=Outcome.OK,
@@ -56,9 +56,11 @@ class DetectionLog:
             after=done,
             detail=finding.text,
         )
-        self._trail.note(act)
+        self._audit.note(event)
         if finding.answer is not Action.NOTE:
-            _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
+            _log.warning(
+                "an attack was seen", detector=event.code, subject=event.target, seen=event.detail, answer=done
+            )
 
     async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
         """Returns the latest detections, oldest first, and whether there may be earlier ones."""

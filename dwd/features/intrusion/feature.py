@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    ADMIN,
-    EVERYBODY,
-    NODES_ONLY,
-    STATUS,
-    Access,
-)
+from dwd.api.plugins.access import ADMIN, EVERYBODY, NODES_ONLY, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.intrusion.core.settings import SETTINGS
 from dwd.net.middleware.request import Effect

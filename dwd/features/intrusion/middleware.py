@@ -41,28 +41,28 @@ class IntrusionMiddleware:
     The `secret` decides which objects are followed for signs of ransomware.
     """
 
-    def __init__(self, gate: LockoutFilter, directory: Directory, secret: bytes) -> None:
-        self._gate, self._directory = gate, directory
+    def __init__(self, lockouts: LockoutFilter, directory: Directory, secret: bytes) -> None:
+        self._filter, self._directory = lockouts, directory
         self._overwrites = Overwrites(secret)
-        self.tally = ActivityCounts()
+        self.activity = ActivityCounts()
         self.watching = False
         self.on_canary: Callable[[Request], None] = lambda _: None
 
     def plug(self, middleware: Middleware) -> None:
-        gate = self._gate
+        lockouts = self._filter
         middleware.screens.append(self.screen)
         middleware.checks.append(self.check)
-        middleware.masks.append(lambda request: gate.mask(request.credential, request.address))
-        middleware.observers.append(self.observe)
-        middleware.suspects.append(lambda: gate.suspects)
+        middleware.masks.append(lambda request: lockouts.mask(request.credential, request.address))
+        middleware.observers.insert(0, self.observe)  # it sees a request before the audit hook does
+        middleware.suspects.append(lambda: lockouts.suspects)
 
     def screen(self, request: Request) -> None:
-        if request.credential in self._gate.suspects:
-            self._gate.admit(request.credential, request.address, proved=False)
+        if request.credential in self._filter.suspects:
+            self._filter.admit(request.credential, request.address, proved=False)
 
     def check(self, request: Request) -> None:
-        if request.credential in self._gate.suspects:
-            self._gate.admit(request.credential, request.address, proved=True)
+        if request.credential in self._filter.suspects:
+            self._filter.admit(request.credential, request.address, proved=True)
 
     def observe(self, request: Request) -> None:
         if not self.watching:
@@ -87,7 +87,7 @@ class IntrusionMiddleware:
             else:
                 deleted, regranted = effect is _DELETE, request.action in REGRANTS
         harmful = deleted or regranted or scrambled > 0
-        use = self.tally.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
+        use = self.activity.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
         use.requests += request.whole is None or request.whole.effect is Effect.QUERY  # its parts stand for requests
         if harmful:
             use.deletes += deleted
@@ -100,4 +100,4 @@ class IntrusionMiddleware:
         """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
-            self.tally.fail(address, request.credential, exists=exists)
+            self.activity.fail(address, request.credential, exists=exists)

@@ -1,4 +1,4 @@
-"""Builds the monitor of attacks on this node, and plugs it into the doors."""
+"""Builds this node's intrusion detection, and installs it in the middleware."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from dwd.runtime.pacing import PACE_FULL
 
 @per_node
 def intrusion_worker(context: FeatureContext) -> IntrusionWorker:
-    monitor = IntrusionWorker(
+    worker = IntrusionWorker(
         meta=context.meta,
         leader=partial(context.host.leader_node, CONTROL_GROUP),
         leaders=GrpcLeaders(context.channels),
         findings=DetectionLog(context.get(AuditContext).recorder, context.get(AuditContext).reader),
         clock=context.clock,
     )
-    monitor.follow()
-    monitor.intrusion.plug(context.middleware)
-    context.workers.add(monitor, pace=PACE_FULL)
-    context.stack.callback(context.meta.view.watch(monitor.follow, frozenset({Part.TOPOLOGY, Part.RECORDS})))
-    return monitor
+    worker.follow()
+    worker.intrusion.plug(context.middleware)
+    context.workers.add(worker, pace=PACE_FULL)
+    context.stack.callback(context.meta.view.watch(worker.follow, frozenset({Part.TOPOLOGY, Part.RECORDS})))
+    return worker

@@ -68,8 +68,8 @@ class IntrusionWorker:
     ) -> None:
         self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
         self.store, self.policy = IntrusionStore(meta, clock), DEFAULTS
-        self._gate = LockoutFilter(self.store, self.policy, clock)
-        self.intrusion = IntrusionMiddleware(self._gate, self.store, secrets.token_bytes(SECRET_BYTES))
+        self._filter = LockoutFilter(self.store, self.policy, clock)
+        self.intrusion = IntrusionMiddleware(self._filter, self.store, secrets.token_bytes(SECRET_BYTES))
         self.intrusion.on_canary = self._rehearse
         self._judge: Analyzer | None = None
         self._inbox: list[Report] = []
@@ -82,19 +82,19 @@ class IntrusionWorker:
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
             rehearsed = [one for stage in self._rehearsals.values() for one in stage.lockouts.in_force(now_ms)]
-            self._gate.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
+            self._filter.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.
             self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
 
     async def work(self) -> Progress:
-        if self._gate.has_lapsed():
+        if self._filter.has_lapsed():
             self.follow()
-        tally = self.intrusion.tally
-        if tally.missed:
-            _MISSED.add(tally.missed)
-            tally.missed = 0
-        if self._unsent is None and tally and (tally.is_urgent() or self._is_due()):
-            self._unsent, self._sent_at = tally.take(), self._clock.monotonic()
+        activity = self.intrusion.activity
+        if activity.missed:
+            _MISSED.add(activity.missed)
+            activity.missed = 0
+        if self._unsent is None and activity and (activity.is_urgent() or self._is_due()):
+            self._unsent, self._sent_at = activity.take(), self._clock.monotonic()
         if self._unsent is not None:
             await self._send(self._unsent)
         if self._inbox:
@@ -116,7 +116,7 @@ class IntrusionWorker:
         return self._judge.failing(self._clock.unix_ms(), FAILING_SHOWN) if self._judge else []
 
     @contextmanager
-    def rehearsal(self, canary: str) -> Iterator[None]:
+    def lockout_trial(self, canary: str) -> Iterator[None]:
         """Inside, failed self-tests with this credential lock it out at once, in this node's memory only."""
         self._rehearsals[canary] = LockoutTrial(canary)
         try:

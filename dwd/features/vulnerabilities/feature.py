@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    READ_OR_NODE,
-)
+from dwd.api.plugins.access import READ_OR_NODE
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.alerting.points import ALERT_RULES
 
 FEATURE = Feature(
     name="vulnerabilities",
     needs=("alerting",),
-    start="dwd.features.vulnerabilities.wiring:cluster_scans",
+    start="dwd.features.vulnerabilities.startup:start",
     services=(
         Service(
             name="Advisories",

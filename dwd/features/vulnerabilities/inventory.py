@@ -37,18 +37,20 @@ def installed(*, system: bool = True) -> tuple[Component, ...]:
         library = Component(name=name, version=version, cpe=PRODUCTS[name], places=(INSTALLED,))
         found += [library, *([replace(carriers[carrier], needs=(library.subject,))] if carrier in carriers else ())]
     if system:
-        found += [Component(name=name, version=told, cpe=PRODUCTS[name], places=(SYSTEM,)) for name, told in _system()]
+        found += [
+            Component(name=name, version=reported, cpe=PRODUCTS[name], places=(SYSTEM,)) for name, reported in _system()
+        ]
     return merged(found)
 
 
 def _package(distribution: metadata.Distribution) -> Component | None:
     """Returns None for the empty folder that an interrupted pip leaves."""
-    told = distribution.metadata
+    reported = distribution.metadata
     name, version, licence = (
-        sanitized((told.get_all(key) or [""])[0]) for key in ("Name", "Version", "License-Expression")
+        sanitized((reported.get_all(key) or [""])[0]) for key in ("Name", "Version", "License-Expression")
     )
     needs = []
-    for line in told.get_all("Requires-Dist") or ():
+    for line in reported.get_all("Requires-Dist") or ():
         with suppress(InvalidRequirement):
             if "extra" not in line.partition(";")[2]:
                 needs.append(f"{PYPI}/{canonicalize_name(Requirement(line).name)}")

@@ -1,6 +1,6 @@
 """The worker by which a node scans itself.
 
-Invariants: the gauges and `standing` never call a scan clean that is overdue, or that was made of other components.
+Invariants: the gauges and `latest` never call a scan clean that is overdue, or that was made of other components.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class ScanWatch:
         self._kept: _Kept | None = None
         self._untold: list[commands.RecordEvent] = []
 
-    def standing(self) -> NodeScan | None:
+    def latest(self) -> NodeScan | None:
         """Returns None until the node knows what it runs, and has a scan of that."""
         if self._kept is None:
             return None

@@ -1,4 +1,4 @@
-"""The supply chain on one node: what it runs, and the worker that scans that if it has a source."""
+"""Builds this node's inventory of components, and the worker that scans it."""
 
 from __future__ import annotations
 
@@ -8,42 +8,37 @@ from dwd.features.context import FeatureContext, per_node
 from dwd.features.vulnerabilities.api.cluster import ClusterScans
 from dwd.features.vulnerabilities.api.servicer import AdvisoriesServicer
 from dwd.features.vulnerabilities.config import Advisories
+from dwd.features.vulnerabilities.inputs import Offline
 from dwd.features.vulnerabilities.local_scan import LocalScan
+from dwd.features.vulnerabilities.online.lookup import Online
+from dwd.features.vulnerabilities.watch import Plan, ScanWatch
 
 
 @per_node
 def cluster_scans(context: FeatureContext) -> ClusterScans:
-    view = context.meta.view
-    own, settings = LocalScan(context.node_name), context.get(Advisories)
+    view, own = context.meta.view, LocalScan(context.node_name)
 
     def others() -> dict[NodeId, str]:
         return {row.node: row.name for row in view.topology().nodes if row.node != context.node}
 
-    if settings.database or settings.pip_audit:
-        _watch(context, own)
     return ClusterScans(own, others=others, channels=context.channels, clock=context.clock)
 
 
-def _watch(context: FeatureContext, own: LocalScan) -> None:
-    from dwd.features.vulnerabilities.inputs import Offline
-    from dwd.features.vulnerabilities.online.lookup import Online
-    from dwd.features.vulnerabilities.watch import Plan, ScanWatch
-
-    told = context.get(Advisories)
+def scan_worker(context: FeatureContext) -> ScanWatch:
+    own, config = cluster_scans(context).own, context.get(Advisories)
     plan = Plan(
         node=own.node,
-        source=Offline(path=told.database, public_key=told.public_key, days_max=told.database_days_max)
-        if told.database
-        else Online(pip_audit=told.pip_audit, osv_url=told.osv_url, nvd_url=told.nvd_url),
-        ignore=told.ignore,
-        fail_on=told.fail_on,
-        period_seconds=told.period_days * DAY_SECONDS,
+        source=Offline(path=config.database, public_key=config.public_key, days_max=config.database_days_max)
+        if config.database
+        else Online(pip_audit=config.pip_audit, osv_url=config.osv_url, nvd_url=config.nvd_url),
+        ignore=config.ignore,
+        fail_on=config.fail_on,
+        period_seconds=config.period_days * DAY_SECONDS,
         kept_at=context.paths.last_scan,
     )
-    meta = context.meta
-    watch = ScanWatch(plan, components=own.components, files=context.files, meta=meta, clock=context.clock)
-    own.follow(watch.standing)
-    context.workers.add(watch)
+    watch = ScanWatch(plan, components=own.components, files=context.files, meta=context.meta, clock=context.clock)
+    own.follow(watch.latest)
+    return watch
 
 
 def servicer(context: FeatureContext) -> AdvisoriesServicer:

@@ -29,7 +29,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.founded()) is not None:
         await _require_lost(context)
-        sealed = await retention_context(context).vault.current()
+        sealed = await retention_context(context).archive.current()
         lost = f"its records after {sealed.sealed} are" if sealed.sealed else "all its records are"
         note = AuditEvent(
             at_ms=context.clock.unix_ms(),

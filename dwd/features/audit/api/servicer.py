@@ -19,6 +19,7 @@ from dwd.features.audit.api.messages import PAGE_BYTES_MAX, anchor_message, page
 from dwd.features.audit.api.restart import restart_audit_log
 from dwd.features.audit.recording.quota import shortages
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
+from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.archive import ArchiveState
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.full_log import PAGE_RECORDS
@@ -42,11 +43,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     """One a node. Streams look at the caller's role again and again, so that they end when it is revoked."""
 
     def __init__(self, context: FeatureContext) -> None:
-        self._context, self._custody, self._history = (
-            context,
-            retention_context(context),
-            retention_context(context).history,
-        )
+        self._context, self._retention = context, retention_context(context)
+        self._history, self._anchors = self._retention.history, anchors_of(context)
         self._filters = AuditFilters(self._history, _audited_operations())
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
@@ -89,7 +87,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return pb.RecordProof(proof=(await prove(self._history, _natural(request.sequence, "sequence"))).decode())
 
     async def GetAuditStatus(self, request: pb.GetAuditStatusRequest, context: Context) -> pb.AuditStatus:
-        return await self._status(self._custody.vault.state())
+        return await self._status(self._retention.archive.state())
 
     async def SealAudit(self, request: pb.SealAuditRequest, context: Context) -> pb.SealAuditReply:
         reader = self._history.reader
@@ -97,41 +95,41 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             await reader.root_now()
         rooted = (await reader.head(fresh=True)).rooted
         through = min(request.through or rooted, rooted)
-        sealed = await self._custody.archiver.seal(through) if through else 0
-        return pb.SealAuditReply(through=through, sealed=sealed, bucket=self._custody.vault.state().bucket)
+        sealed = await self._retention.archiver.seal(through) if through else 0
+        return pb.SealAuditReply(through=through, sealed=sealed, bucket=self._retention.archive.state().bucket)
 
     async def HoldAudit(self, request: pb.HoldAuditRequest, context: Context) -> pb.AuditStatus:
         reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
-        state = await self._custody.vault.set_hold(reason)
-        self._context.workers.wake(self._custody.archiver.name)
+        state = await self._retention.archive.set_hold(reason)
+        self._context.workers.wake(self._retention.archiver.name)
         return await self._status(state)
 
     async def RotateAuditKey(self, request: pb.RotateAuditKeyRequest, context: Context) -> pb.AuditStatus:
         reader = self._history.reader
         await reader.rotate_key()
         changed("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
-        return await self._status(self._custody.vault.state())
+        return await self._status(self._retention.archive.state())
 
     async def RestartAudit(self, request: pb.RestartAuditRequest, context: Context) -> pb.AuditStatus:
         reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
         await restart_audit_log(self._context, reason, str(peer_of(context)))
-        self._context.workers.wake(self._custody.archiver.name)
-        return await self._status(self._custody.vault.state())
+        self._context.workers.wake(self._retention.archiver.name)
+        return await self._status(self._retention.archive.state())
 
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
         kind = parse_choice(AnchorKind, request.kind, "kind of anchor", "audit.word")
         row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
-        return anchor_message(request.name, await self._custody.anchors.add(request.name, row))
+        return anchor_message(request.name, await self._anchors.add(request.name, row))
 
     async def RemoveAnchor(self, request: pb.RemoveAnchorRequest, context: Context) -> pb.RemoveAnchorReply:
-        await self._custody.anchors.remove(request.name)
+        await self._anchors.remove(request.name)
         return pb.RemoveAnchorReply()
 
     async def ReadAnchors(self, request: pb.ReadAnchorsRequest, context: Context) -> AsyncIterator[pb.AnchoredRoots]:
-        for kept in await self._custody.anchors.rows():
+        for kept in await self._anchors.rows():
             made = pb.AnchoredRoots(anchor=kept.name)
             try:
-                async with aclosing(self._custody.anchors.held(kept)) as held:
+                async with aclosing(self._anchors.held(kept)) as held:
                     async for number, digest in held:
                         made.roots.append(f"{number}-{digest.hex()}")
                         if len(made.roots) == ROOTS_A_MESSAGE:
@@ -144,7 +142,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             yield made
 
     async def _status(self, state: ArchiveState) -> pb.AuditStatus:
-        (head, stale), years = await self._history.head(), self._custody.vault.years()
+        (head, stale), years = await self._history.head(), self._retention.archive.years()
         short = shortages(self._context.meta, self._context.clock)
         return pb.AuditStatus(
             public_key=(await self._history.reader.public_key()).hex(),
@@ -157,7 +155,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             retention_years=years,
             hold=state.hold,
             relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
-            anchors=(anchor_message(kept.name, kept.value) for kept in self._custody.anchors.known()),
+            anchors=(anchor_message(kept.name, kept.value) for kept in self._anchors.known()),
             stale=stale,
             former_keys=(
                 pb.FormerAuditKey(public_key=one.public.hex(), retired_unix_ms=one.retired_ms)

@@ -77,10 +77,10 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
 
     async def TestSink(self, request: pb.TestSinkRequest, context: Context) -> pb.TestSinkReply:
         kept, now_ms = await self._store.find(request.name), self._context.clock.unix_ms()
-        act = AuditEvent(
+        event = AuditEvent(
             at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.OK, action="siem:Test", user=str(peer_of(context))
         )
-        record = chained(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(act))
+        record = chained(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(event))
         receipt = await deliver(kept.value, self._store.secret(kept), [record], cluster_name(self._context.meta.view))
         return pb.TestSinkReply(failure=receipt.failure)
 

@@ -29,6 +29,27 @@ FULL = gauge(
     "1 while this node refuses anonymous access to audited buckets for lack of space, and 2 while it refuses all",
     needed_by=Audience.ON_CALL,
 )
+ANCHOR_BEHIND = gauge(
+    "dwd.audit.anchor.behind",
+    "Age of the oldest signed root that an anchor lacks",
+    "s",
+    labels=("anchor",),
+    needed_by=Audience.AUDITORS,
+)
+SIEM_LAG = gauge(
+    "dwd.siem.lag",
+    "Age of the oldest record that a sink does not have yet, on the node that sends",
+    "s",
+    labels=("sink",),
+    needed_by=Audience.ON_CALL,
+)
+SIEM_EVENTS = counter(
+    "dwd.siem.events",
+    "Events that a sink took, whole or shortened",
+    "{event}",
+    labels=("sink", "form"),
+    needed_by=Audience.AUDITORS,
+)
 _UNAVAILABLE = gauge(
     "dwd.audit.unavailable", "1 while the trail does not take the acts of this node", needed_by=Audience.ON_CALL
 )
@@ -42,14 +63,10 @@ _BEHIND = gauge(
 
 
 @contextmanager
-def exported(standing: Callable[[], RecorderStatus]) -> Iterator[None]:
+def exported(status: Callable[[], RecorderStatus]) -> Iterator[None]:
     """Feeds the gauges meanwhile."""
-
-    def behind(now: RecorderStatus) -> float:
-        return now.behind_seconds if now.exists else 0.0
-
     with ExitStack() as stack:
-        stack.callback(_UNAVAILABLE.watch(lambda: [(float(standing().stalled), {})]))
-        stack.callback(_WAITING.watch(lambda: [(standing().waiting, {})]))
-        stack.callback(_BEHIND.watch(lambda: [(behind(standing()), {})]))
+        stack.callback(_UNAVAILABLE.watch(lambda: float(status().stalled)))
+        stack.callback(_WAITING.watch(lambda: status().waiting))
+        stack.callback(_BEHIND.watch(lambda: now.behind_seconds if (now := status()).exists else 0.0))
         yield

@@ -13,11 +13,11 @@ from dwd.features.audit.recording.core.queries import FormerKey, Head, Page, Que
 class AuditLog(Protocol):
     """Accepts audit events, on the event loop. An event may be passed already encoded."""
 
-    def note(self, act: AuditEvent | bytes) -> None:
+    def note(self, event: AuditEvent | bytes) -> None:
         """Never waits and never raises. The act is in the trail soon, or waits in this node's spool."""
         ...
 
-    async def record(self, act: AuditEvent | bytes) -> None:
+    async def record(self, event: AuditEvent | bytes) -> None:
         """Returns once a quorum holds the act. Raises Unavailable ("audit.unavailable") within a few seconds
         otherwise. The act may still reach the trail then.
         """

@@ -13,10 +13,8 @@ from contextlib import suppress
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
-from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import OrWord, Size
-from dwd.base.units import MIB, TIB
 from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
+from dwd.features.audit.retention.settings import QUOTA
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.rows import AuditLogSize, audit_log_size
 from dwd.meta.core.control.rows import Liveness
@@ -26,23 +24,15 @@ from dwd.runtime.worker import Progress
 
 KIND = "audit.shortage"
 
-QUOTA: Setting[int | None] = Setting(
-    name="audit.quota",
-    kind=OrWord(Size(least=MIB, most=64 * TIB), "auto"),
-    default=None,
-    affects="The audit trail's database may grow to this size on each voter; auto is half of the data disk. At 80 % "
-    "anonymous and presigned requests to audited buckets are refused, and at 100 % all access to their objects.",
-)
-
 
 def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
     """Returns what the voters that are up lack, by their names, as this node's copy of control has it."""
-    told = {kept.name: kept.value for kept in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)}
-    nodes = meta.view.topology().nodes if told else ()
+    reported = {kept.name: kept.value for kept in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)}
+    nodes = meta.view.topology().nodes if reported else ()
     return {
-        row.name or hex_id(row.node): told[hex_id(row.node)]
+        row.name or hex_id(row.node): reported[hex_id(row.node)]
         for row in nodes
-        if row.liveness is Liveness.UP and hex_id(row.node) in told
+        if row.liveness is Liveness.UP and hex_id(row.node) in reported
     }
 
 
@@ -72,15 +62,15 @@ class Quota:
         usage = Usage(used=size.used, reusable=size.reusable, free=free, total=total)
         own, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
         self._limit = max(own, limit_of(list(shortages(self._meta, self._clock).values())))
-        told = {kept.name: kept.value for kept in self._records.known(self._meta.view)}
+        reported = {kept.name: kept.value for kept in self._records.known(self._meta.view)}
         name = hex_id(self._node)
         if own and self._node in size.voters:
             shortage = Shortage(limit=int(own), reason=reason, voters=len(size.voters))
-            if told.get(name) != shortage:
+            if reported.get(name) != shortage:
                 await self._records.put(name, shortage)
-        elif name in told:
+        elif name in reported:
             await self._records.remove(name)
-        for removed in told.keys() - {hex_id(row.node) for row in topology.nodes}:
+        for removed in reported.keys() - {hex_id(row.node) for row in topology.nodes}:
             await self._records.remove(removed)
         return Progress.IDLE
 

@@ -130,15 +130,15 @@ class Recorder:
                 if all(batch.saved for batch in self._backlog.batches):
                     await self._mark(self._spool.mark_stopped)
 
-    def note(self, act: AuditEvent | bytes) -> None:
-        if self._add(act) is None:
+    def note(self, event: AuditEvent | bytes) -> None:
+        if self._add(event) is None:
             self._backlog.lose()
             self._count_lost(1, "overflow")
 
-    async def record(self, act: AuditEvent | bytes) -> None:
+    async def record(self, event: AuditEvent | bytes) -> None:
         if self._is_stalled():  # the act stays out of the spool: its caller is about to be refused
             await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
-        batch = self._add(act)
+        batch = self._add(event)
         if batch is None:
             raise unavailable("the spool of this node is full")
         await self._wait_for(batch, RECORD_SECONDS)
@@ -154,7 +154,7 @@ class Recorder:
     def wake(self) -> None:
         self._stirred.set()
 
-    def standing(self) -> RecorderStatus:
+    def status(self) -> RecorderStatus:
         batches, exists = self._backlog.batches, self._meta.has_trail()
         return RecorderStatus(
             exists=exists,
@@ -171,8 +171,8 @@ class Recorder:
         except DwError as error:
             _log.error("the audit trail may not hear of a crash of this node", code=error.code, error=error.message)
 
-    def _add(self, act: AuditEvent | bytes) -> Batch | None:
-        batch = self._backlog.add(act if isinstance(act, bytes) else encode_event(act))
+    def _add(self, event: AuditEvent | bytes) -> Batch | None:
+        batch = self._backlog.add(event if isinstance(event, bytes) else encode_event(event))
         if batch is not None and (batch.count == 1 or batch.closed):
             self._stirred.set()
             self._filled.set()
@@ -237,7 +237,7 @@ class Recorder:
         return self._stirred.is_set()
 
     async def _deliver(self, batch: Batch) -> None:
-        acts, told = batch.acts, False
+        acts, reported = batch.acts, False
         while True:
             while not self._meta.has_trail():
                 await self._rest(None)
@@ -247,10 +247,10 @@ class Recorder:
                 await self._meta.trail(command, deadline=self._clock.monotonic() + RECORD_SECONDS)
             except DwError as error:
                 if isinstance(error, InvalidArgument):
-                    acts = [self._sound(act) for act in acts]
-                if not told:
+                    acts = [self._sound(event) for event in acts]
+                if not reported:
                     _log.warning("acts wait for the audit trail", code=error.code, error=error.message)
-                told = True
+                reported = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
                 metrics.RECORDED.add(len(acts))
@@ -263,11 +263,11 @@ class Recorder:
             self._count_lost(batch.count or 1, "damaged")
             return [lost_events(batch.count, batch.since_ms, "a file of the node's spool was damaged")]
 
-    def _sound(self, act: bytes) -> bytes:
+    def _sound(self, event: bytes) -> bytes:
         """Returns the act, or a note of its loss. One malformed act must not hold up all that follow."""
         with suppress(Corrupt):
-            if decode_event(act).at_ms <= INTEGER_MAX:
-                return act
+            if decode_event(event).at_ms <= INTEGER_MAX:
+                return event
         self._count_lost(1, "damaged")
         return lost_events(1, self._clock.unix_ms(), "it was malformed")
 

@@ -41,7 +41,7 @@ class Archiver:
         self,
         *,
         history: FullLog,
-        vault: Archive,
+        archive: Archive,
         view: ControlView,
         clock: Clock,
         reconciler: Reconciler,
@@ -49,7 +49,7 @@ class Archiver:
         needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
         self._needed_from = needed_from
-        self._history, self._reader, self._archive = history, history.reader, vault
+        self._history, self._reader, self._archive = history, history.reader, archive
         self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
     async def work(self) -> Progress:

@@ -20,8 +20,8 @@ ACTION = "audit:SegmentExpired"
 class Expiry:
     """It looks once a day, because a listing wakes the shards."""
 
-    def __init__(self, *, vault: Archive, reader: AuditReader, trail: AuditLog, clock: Clock) -> None:
-        self._archive, self._reader, self._trail, self._clock = vault, reader, trail, clock
+    def __init__(self, *, archive: Archive, reader: AuditReader, audit: AuditLog, clock: Clock) -> None:
+        self._archive, self._reader, self._audit, self._clock = archive, reader, audit, clock
         self._due_ms = 0
 
     async def step(self, head: Head) -> bool:
@@ -56,7 +56,7 @@ class Expiry:
 
     async def _delete(self, segment: segments.Segment, expired: int) -> None:
         entry, detail = segment.entry, f"the retention of the records {segment.first} to {segment.last} has ended"
-        await self._trail.record(
+        await self._audit.record(
             AuditEvent(
                 at_ms=self._clock.unix_ms(),
                 kind=Kind.SYSTEM,

@@ -31,9 +31,9 @@ WINDOW_RECORDS = 1 << 16
 class FullLog:
     """Reads recent and archived records. Every call raises whatever `AuditReader` and `Archive` raise."""
 
-    def __init__(self, *, cluster: ClusterId, reader: AuditReader, vault: Archive, clock: Clock) -> None:
+    def __init__(self, *, cluster: ClusterId, reader: AuditReader, archive: Archive, clock: Clock) -> None:
         self.cluster, self.reader = cluster, reader
-        self._archive, self._clock = vault, clock
+        self._archive, self._clock = archive, clock
 
     async def head(self) -> tuple[Head, bool]:
         """Returns the head, and whether it may be stale. The log stays readable while its group has no quorum."""

@@ -29,9 +29,9 @@ class Reconciler:
     """Compares the log with its archive. `recoveries` counts the cluster's recoveries and the log's restarts."""
 
     def __init__(
-        self, *, history: FullLog, vault: Archive, trail: AuditLog, clock: Clock, recoveries: Callable[[], int]
+        self, *, history: FullLog, archive: Archive, audit: AuditLog, clock: Clock, recoveries: Callable[[], int]
     ) -> None:
-        self._history, self._archive, self._trail, self._clock = history, vault, trail, clock
+        self._history, self._archive, self._audit, self._clock = history, archive, audit, clock
         self._recoveries = recoveries
         self._compared = (0, 0)
         """A number of recoveries, and the last record that was found equal after them."""
@@ -74,7 +74,7 @@ class Reconciler:
             "their segments stay, and verify offline"
         )
         now_ms = self._clock.unix_ms()
-        await self._trail.record(
+        await self._audit.record(
             AuditEvent(
                 at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=ACTION, bucket=bucket, detail=detail
             )

@@ -68,22 +68,22 @@ def folders(state: ArchiveState) -> list[Folder]:
     ]
 
 
-async def store(vault: Archive, state: ArchiveState, records: Sequence[Record], content: bytes) -> Segment:
+async def store(archive: Archive, state: ArchiveState, records: Sequence[Record], content: bytes) -> Segment:
     """Stores the export of these records."""
     times = await in_turns(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
     prefix = folders(state)[-1].prefix
     stem = f"{prefix}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
-    return _segment(await vault.put(state, stem, "jsonl", content))
+    return _segment(await archive.put(state, stem, "jsonl", content))
 
 
-async def listed(vault: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
+async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
     """Yields the segments that end at this record or later. Two nodes that sealed at once leave some that overlap."""
-    state = await vault.current()
+    state = await archive.current()
     sequence = max(sequence, state.expired + 1)
     for folder in folders(state):
         if max(sequence, folder.first) > folder.last:
             continue
-        async with aclosing(vault.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
+        async with aclosing(archive.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
             async for entry in entries:
                 if (segment := _segment(entry)).first <= folder.last:
                     yield replace(segment, last=min(segment.last, folder.last))
@@ -91,18 +91,18 @@ async def listed(vault: Archive, sequence: int) -> AsyncGenerator[Segment, None]
                     break
 
 
-async def oldest_in(vault: Archive, folder: Folder) -> Segment | None:
-    async with aclosing(vault.entries(folder.prefix)) as entries:
+async def oldest_in(archive: Archive, folder: Folder) -> Segment | None:
+    async with aclosing(archive.entries(folder.prefix)) as entries:
         entry = await anext(entries, None)
     return _segment(entry) if entry else None
 
 
-async def records_of(vault: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
+async def records_of(archive: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
     """Reads a segment and verifies it. A former key counts only for what was stored in its time.
 
     Raises Corrupt audit.segment_broken.
     """
-    content, stored_ms = await vault.read(segment.entry), segment.entry.modified_unix_ms
+    content, stored_ms = await archive.read(segment.entry), segment.entry.modified_unix_ms
     former = (one.public for one in reader.former_keys() if stored_ms <= one.retired_ms + KEY_OVERLAP_MS)
     faults: list[Broken] = []
     for key in (*former, await reader.public_key()):

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from dwd.base.settings.declaration import Setting, Values
-from dwd.base.settings.kinds import Duration, Whole
-from dwd.base.units import DAY_SECONDS
+from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
+from dwd.base.units import DAY_SECONDS, MIB, TIB
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.base.validation.rules import form, length
 
 YEARS_MIN = 6
 
@@ -35,4 +38,19 @@ HOT_PERIOD = Setting(
     affects="Records of the audit trail stay in its indexed database at least so long. Queries and exports read older "
     "ones from sealed segments, which is slower.",
 )
-SETTINGS = (HOT_PERIOD, RETENTION_YEARS, SEAL_AFTER)
+QUOTA: Setting[int | None] = Setting(
+    name="audit.quota",
+    kind=OrWord(Size(least=MIB, most=64 * TIB), "auto"),
+    default=None,
+    affects="The audit trail's database may grow to this size on each voter; auto is half of the data disk. At 80 % "
+    "anonymous and presigned requests to audited buckets are refused, and at 100 % all access to their objects.",
+)
+SETTINGS = (HOT_PERIOD, QUOTA, RETENTION_YEARS, SEAL_AFTER)
+ANCHOR_NAME = declare(
+    TextField(
+        name="audit.anchor",
+        about="The name of an anchor of the audit trail.",
+        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, the first a letter", r"[a-z][a-z0-9-]*")),
+        refusal=Refusal(code="audit.anchor_name"),
+    )
+)

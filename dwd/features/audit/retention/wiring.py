@@ -1,8 +1,9 @@
-"""The keeping of the audit trail on one node: its parts, and the workers that seal and anchor."""
+"""Builds the archive of the audit log on one node, and the worker that fills it."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import cast
 
 from dwd.api.admin.recoveries import records as recovery_records
 from dwd.base.errors import SafetyRefused
@@ -12,20 +13,17 @@ from dwd.base.settings.keys import CLUSTER
 from dwd.base.settings.proposal import Proposal
 from dwd.features.audit.recording.bootstrap import Restart
 from dwd.features.audit.recording.context import AuditContext
-from dwd.features.audit.retention.anchors.registry import BEHIND
+from dwd.features.audit.retention.archiver import Archiver
 from dwd.features.audit.retention.context import RetentionContext
 from dwd.features.audit.retention.settings import RETENTION_YEARS
-from dwd.features.audit.siem.store import oldest_needed
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.objects.service import ObjectService
-from dwd.objects.transfer.remotes import Remotes
+from dwd.runtime import lazy
 
 
 @per_node
 def retention_context(context: FeatureContext) -> RetentionContext:
-    workers = context.workers
-
     restart = Restart(meta=context.meta, clock=context.clock)
 
     def recoveries() -> int:
@@ -34,35 +32,33 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         return len(recovery_records(context.meta.view.topology())) + restart.count()
 
     async def needed_from() -> int | None:
-        """Couriers of 1.1 cannot read sealed segments, so their records stay while one may still run."""
+        """The SIEM exporters of 1.1 cannot read sealed segments, so their records stay while one may still run."""
         if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
             return None
-        return await oldest_needed(context.meta, context.clock)
+        oldest_needed = await lazy.load("dwd.features.audit.siem.store:oldest_needed")
+        return cast("int | None", await oldest_needed(context.meta, context.clock))
 
-    custody = RetentionContext(
+    return RetentionContext(
         cluster=context.cluster,
-        trail=context.get(AuditContext).recorder,
+        audit=context.get(AuditContext).recorder,
         reader=context.get(AuditContext).reader,
         meta=context.meta,
         objects=ObjectService(replace(context.regions.objects, screen=None)),  # no rule on data may stop the sealing
-        remotes=context.get(Remotes),
-        links=context.regions.links,
         clock=context.clock,
         recoveries=recoveries,
         needed_from=needed_from,
     )
-    context.stack.callback(BEHIND.watch(custody.anchors.behind))
-    for worker in (custody.archiver, custody.anchors):
-        workers.add(worker)
-        context.stack.push_async_callback(workers.remove, worker.name)
-    return custody
+
+
+def workers(context: FeatureContext) -> tuple[Archiver]:
+    return (retention_context(context).archiver,)
 
 
 def check_retention(context: FeatureContext, proposal: Proposal) -> None:
     """Refuses a shorter retention, also one that comes from returning to the default."""
     if RETENTION_YEARS.name not in proposal.edits:
         return
-    if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).vault.years()):
+    if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).archive.years()):
         raise SafetyRefused(
             "settings.retention_shortened",
             f"the audit trail is kept for {years} years, and that cannot be shortened",

@@ -20,13 +20,13 @@ from dwd.base.errors import DwError
 from dwd.base.formats.audit.records import Record
 from dwd.base.ids import stamp_ms
 from dwd.base.units import KIB
+from dwd.features.audit.recording.metrics import SIEM_EVENTS
 from dwd.features.audit.siem.core.events import shortened
 from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink
 from dwd.features.audit.siem.outbox import Outbox
 from dwd.features.audit.siem.store import SinkStore
 from dwd.meta.records import Kept
 from dwd.runtime.delivery import Destination, start_rounds
-from dwd.runtime.observability.metrics import Audience, counter, gauge
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -41,20 +41,6 @@ PAUSED_MS = 60_000
 
 Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
 
-LAG = gauge(
-    "dwd.siem.lag",
-    "Age of the oldest record that a sink does not have yet, on the node that sends",
-    "s",
-    labels=("sink",),
-    needed_by=Audience.ON_CALL,
-)
-_EVENTS = counter(
-    "dwd.siem.events",
-    "Events that a sink took, whole or shortened",
-    "{event}",
-    labels=("sink", "form"),
-    needed_by=Audience.AUDITORS,
-)
 _log = structlog.get_logger("dwd.siem")
 
 
@@ -130,7 +116,7 @@ class SiemExporter:
         receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
         if receipt.blames_event and len(wanted) == 1:
             receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
-        _EVENTS.add(receipt.taken, sink=sink.name, form=form)
+        SIEM_EVENTS.add(receipt.taken, sink=sink.name, form=form)
         if not receipt.failure:
             last, route.pause_seconds = records[-1], 0.0
             route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))

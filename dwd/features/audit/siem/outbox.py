@@ -39,8 +39,8 @@ class ArchivedRecords(Protocol):
 class Outbox:
     """Every call raises what the trail and the segments raise."""
 
-    def __init__(self, trail: AuditLog, reader: AuditReader, sealed: ArchivedRecords, clock: Clock) -> None:
-        self._trail, self._reader, self._sealed, self._clock = trail, reader, sealed, clock
+    def __init__(self, audit: AuditLog, reader: AuditReader, sealed: ArchivedRecords, clock: Clock) -> None:
+        self._audit, self._reader, self._sealed, self._clock = audit, reader, sealed, clock
 
     def leads(self) -> bool:
         return self._reader.leads()
@@ -80,7 +80,7 @@ class Outbox:
 
     async def _move(self, sink: str, cursor: Cursor, to: int, action: str, why: str) -> Cursor:
         now_ms = self._clock.unix_ms()
-        await self._trail.record(
+        await self._audit.record(
             AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=action, target=sink, detail=why)
         )
         _log.warning("the cursor of a sink is moved", sink=sink, reason=why)

@@ -1,4 +1,4 @@
-"""The courier that brings the audit trail to the sinks, put together from the parts of a node."""
+"""Builds the worker that sends the audit log to the SIEM sinks."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ import structlog
 
 from dwd.base.formats.audit.records import Record
 from dwd.features.audit.recording.context import AuditContext
+from dwd.features.audit.recording.metrics import SIEM_LAG
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import Receipt, Sink
 from dwd.features.audit.siem.delivery import cluster_name, deliver
-from dwd.features.audit.siem.exporter import LAG, SiemExporter
+from dwd.features.audit.siem.exporter import SiemExporter
 from dwd.features.audit.siem.outbox import Outbox
 from dwd.features.audit.siem.store import SinkStore
 from dwd.features.context import FeatureContext
@@ -22,7 +23,6 @@ _log = structlog.get_logger("dwd.siem")
 
 
 async def workers(context: FeatureContext) -> tuple[Worker, ...]:
-
     async def send(sink: Sink, secret: str, records: Sequence[Record]) -> Receipt:
         return await deliver(sink, secret, records, cluster_name(context.meta.view))
 
@@ -31,5 +31,5 @@ async def workers(context: FeatureContext) -> tuple[Worker, ...]:
     audit = context.get(AuditContext)
     outbox = Outbox(audit.recorder, audit.reader, retention_context(context).history, context.clock)
     exporter = SiemExporter(store, outbox, send, context.clock, await context.stack.enter_async_context(tasks))
-    context.stack.callback(LAG.watch(exporter.lags))
+    context.stack.callback(SIEM_LAG.watch(exporter.lags))
     return (exporter,)

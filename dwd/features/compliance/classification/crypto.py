@@ -14,7 +14,7 @@ from dwd.base.formats.compliance import Framework
 from dwd.base.ids import stamp_ms
 from dwd.base.settings.frameworks import frameworks_of
 from dwd.base.units import DAY_MS
-from dwd.features.compliance.classification.rotations import rotated_unix_ms
+from dwd.cluster.keyring_rotation import rotated_unix_ms
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.net.keys.fips import Provider

@@ -23,9 +23,9 @@ from dwd.base.settings.declaration import Stored
 from dwd.base.settings.frameworks import frameworks_of
 from dwd.base.units import KIB
 from dwd.features.compliance.classification.core.card_scanner import CardScanner
-from dwd.features.compliance.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, detect
 from dwd.features.compliance.classification.proposals import Proposals, proposal_for
+from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.meta.client import MetaClient
 from dwd.meta.view import CACHED_MAX
 from dwd.objects.upload_port import Body
@@ -87,17 +87,17 @@ class WriteScreen:
         self._samples: set[asyncio.Task[None]] = set()
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
-        rules = self._duties(bucket)
+        rules = self._rules_of(bucket)
         if rules is _NONE:
             return False
         require_class(rules, bucket, self._classes(bucket, key, headers))
         return self._admit_texts(rules, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
-        self._admit_texts(self._duties(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
+        self._admit_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
-        rules = self._duties(bucket)
+        rules = self._rules_of(bucket)
         if rules is _NONE:
             return body
         if self.admit(bucket, key, headers):
@@ -107,7 +107,7 @@ class WriteScreen:
         return body
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
-        scanner = CardScanner(self._duties(bucket).allowed)
+        scanner = CardScanner(self._rules_of(bucket).allowed)
         async for edge in edges:
             if edge is None:
                 scanner.skip()
@@ -129,7 +129,7 @@ class WriteScreen:
     def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
         return self._view.classification(bucket).of(key, headers.tags)
 
-    def _duties(self, bucket: str) -> WriteRules:
+    def _rules_of(self, bucket: str) -> WriteRules:
         stored = self._view.topology()
         if stored is not self._stored or len(self._known) >= CACHED_MAX:
             self._stored, self._known = stored, {}

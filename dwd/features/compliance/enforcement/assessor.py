@@ -20,7 +20,7 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.compliance import Check, CheckFinding, CheckId, NotRefused, Scope, State
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.compliance.enforcement.check_store import CheckStore
-from dwd.features.compliance.enforcement.core.catalogue import checks_of
+from dwd.features.compliance.enforcement.core.catalogue import checks_of, violation
 from dwd.features.compliance.enforcement.core.history import CONFIRM_MS, GAP_MS, CheckStatus, ScopeStatus
 from dwd.features.compliance.enforcement.core.switches import place_of
 from dwd.features.compliance.enforcement.floors import unmet
@@ -37,10 +37,9 @@ RETRY_MS = 300_000
 OUTAGE_MS = 900_000
 """All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
-_SWITCHED_OFF = CheckFinding(
-    state=State.VIOLATED,
-    why="the framework was switched off by hand in the database",
-    hint="find out who did; then run `dwctl compliance enable` again",
+_SWITCHED_OFF = violation(
+    "the framework was switched off by hand in the database",
+    "find out who did; then run `dwctl compliance enable` again",
 )
 _UNKNOWN = CheckFinding(state=State.NOT_ASSESSED, why="this daemon has no such check")
 _log = structlog.get_logger("dwd.compliance")
@@ -49,10 +48,10 @@ _log = structlog.get_logger("dwd.compliance")
 class Assessor:
     """Any node may assess. One assessment runs at a time on each, and control puts those of two nodes in order."""
 
-    def __init__(self, checks: Mapping[CheckId, Check], *, meta: MetaClient, clock: Clock, trail: AuditLog) -> None:
-        self._checks, self._meta, self._clock, self._trail = checks, meta, clock, trail
-        self.ledger = CheckStore(meta=meta, clock=clock)
-        self._turn = asyncio.Lock()
+    def __init__(self, checks: Mapping[CheckId, Check], *, meta: MetaClient, clock: Clock, audit: AuditLog) -> None:
+        self._checks, self._meta, self._clock, self._audit = checks, meta, clock, audit
+        self.store = CheckStore(meta=meta, clock=clock)
+        self._lock = asyncio.Lock()
 
     async def probe(self, check: CheckId, scope: Scope) -> CheckFinding | None:
         """Never raises."""
@@ -60,60 +59,64 @@ class Assessor:
 
     async def assess(self, scope: Scope, *, test: bool = False) -> ScopeStatus:
         """Runs the self-tests that are due, or all of them. Raises what changing control raises."""
-        async with self._turn:
-            old = await self.ledger.find(scope) if test else self.ledger.known(scope)
+        async with self._lock:
+            old = await self.store.find(scope) if test else self.store.known(scope)
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
             before = {one.check: one for one in old.value.standings} if old and is_recent else {}
-            found = [await self._standing(one, scope, before.get(one), test=test) for one in checks_of(scope.framework)]
+            found = [
+                await self._check_status(one, scope, before.get(one), test=test) for one in checks_of(scope.framework)
+            ]
             if scope not in switches_of(self._meta.view).scopes:  # it was disabled meanwhile, so nothing was refused
                 return ScopeStatus(scope=scope, looked_ms=self._clock.unix_ms(), standings=())
             try:
                 return await self._keep(scope, old, found)
             except Conflict:  # another node has looked at the same time
-                return await self._keep(scope, await self.ledger.find(scope), found)
+                return await self._keep(scope, await self.store.find(scope), found)
 
     async def switched_off(self, scope: Scope) -> ScopeStatus:
         """Marks every check of a scope as violated, because its switch is gone and no verb removed it."""
         found = [_found(check, scope, _SWITCHED_OFF) for check in checks_of(scope.framework)]
-        async with self._turn:
-            return await self._keep(scope, await self.ledger.find(scope), found)
+        async with self._lock:
+            return await self._keep(scope, await self.store.find(scope), found)
 
     async def close(self, scope: Scope) -> None:
         """Ends the history of a scope that is enabled no more."""
-        async with self._turn:
-            if old := await self.ledger.find(scope):
-                await self.ledger.write(scope, old, None)
+        async with self._lock:
+            if old := await self.store.find(scope):
+                await self.store.write(scope, old, None)
 
     async def _keep(self, scope: Scope, old: Kept[ScopeStatus] | None, found: list[CheckStatus]) -> ScopeStatus:
         now = self._clock.unix_ms()
         before = _by_check(old, now)
         standings = tuple(_dated(one, before, now) for one in found)
-        sheet = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
-        if old is None or old.value.standings != sheet.standings or now - old.value.looked_ms >= CONFIRM_MS:
-            changed = [one for one in sheet.standings if _differs(before.get(one.check), one)]
-            await self.ledger.write(scope, old, sheet, *_events(changed, before))
+        status = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
+        if old is None or old.value.standings != status.standings or now - old.value.looked_ms >= CONFIRM_MS:
+            changed = [one for one in status.standings if _differs(before.get(one.check), one)]
+            await self.store.write(scope, old, status, *_events(changed, before))
             for one in changed:
                 was = before[one.check].state if one.check in before else ""
-                self._trail.note(replace(_act("compliance:StateChanged", one, now), before=was))
-        return sheet
+                self._audit.note(replace(_event("compliance:StateChanged", one, now), before=was))
+        return status
 
-    async def _standing(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
+    async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
         for floor in unmet(scope, self._meta.view.topology()):
             if floor.check is check:
                 hint = "set it with `dwctl settings set`"
-                return _found(check, scope, CheckFinding(state=State.VIOLATED, why=floor.demand, hint=hint))
+                return _found(check, scope, violation(floor.demand, hint))
         if finding := await self.probe(check, scope):
             return _found(check, scope, finding)
         now = self._clock.unix_ms()
         if old and not test and 0 <= now - old.tested_ms < (RETEST_MS if old.state is State.ENFORCED else RETRY_MS):
             return old
-        said = await _attempt(self._checks[check].self_test(scope))
-        if isinstance(said, str):
-            tested = CheckStatus(check=check, scope=scope, state=State.ENFORCED, since_ms=0, proof=said, tested_ms=now)
+        result = await _attempt(self._checks[check].self_test(scope))
+        if isinstance(result, str):
+            tested = CheckStatus(
+                check=check, scope=scope, state=State.ENFORCED, since_ms=0, proof=result, tested_ms=now
+            )
         else:
-            tested = replace(_found(check, scope, said), tested_ms=now)
+            tested = replace(_found(check, scope, result), tested_ms=now)
         outcome = Outcome.OK if tested.state is State.ENFORCED else Outcome.FAILED
-        self._trail.note(replace(_act("compliance:SelfTest", tested, now), outcome=outcome))
+        self._audit.note(replace(_event("compliance:SelfTest", tested, now), outcome=outcome))
         return tested
 
 
@@ -122,7 +125,7 @@ async def _attempt(step: Awaitable[T]) -> T | CheckFinding:
         async with asyncio.timeout(STEP_SECONDS):
             return await step
     except NotRefused as error:
-        return CheckFinding(state=State.VIOLATED, why=error.message, hint=error.hint)
+        return violation(error.message, error.hint)
     except DwError as error:
         # The messages of other packages may hold figures that move, and each new text is an entry of the history.
         why = error.message if error.code.startswith("compliance.") else f"it could not be tried ({error.code})"
@@ -163,7 +166,7 @@ def _events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -
             yield RecordEvent(kind="compliance.mended", text=f"{what} is violated no more", about=about)
 
 
-def _act(action: str, one: CheckStatus, now_ms: int) -> AuditEvent:
+def _event(action: str, one: CheckStatus, now_ms: int) -> AuditEvent:
     return AuditEvent(
         at_ms=now_ms,
         kind=Kind.SYSTEM,

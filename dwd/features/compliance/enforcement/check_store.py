@@ -34,29 +34,29 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.records import Kept, Records, numbered
 
-SHEETS, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
+STATUSES, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000
 """The limit for one scope. Only a change adds an entry, and the audit log keeps all changes for its whole retention."""
 CLUSTER = "*"
 
 
 class CheckStore:
-    """Implements `CheckHistory`. Every method except `known` raises the errors of a call to the control group."""
+    """Every method except `known` raises the errors of a call to the control group."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._sheets = Records(SHEETS, ScopeStatus, meta=meta, clock=clock)
+        self._statuses = Records(STATUSES, ScopeStatus, meta=meta, clock=clock)
         self._entries = Records(HISTORY, Entry, meta=meta, clock=clock)
 
     def known(self, scope: Scope) -> Kept[ScopeStatus] | None:
         """Returns the local copy of the scope's status."""
-        return next(iter(self._sheets.known(self._meta.view, folder_of(scope))), None)
+        return next(iter(self._statuses.known(self._meta.view, folder_of(scope))), None)
 
     async def find(self, scope: Scope) -> Kept[ScopeStatus] | None:
-        return await self._sheets.find(folder_of(scope))
+        return await self._statuses.find(folder_of(scope))
 
-    async def sheets(self, prefix: str = "") -> list[ScopeStatus]:
-        return [kept.value async for kept in self._sheets.each(prefix)]
+    async def statuses(self, prefix: str = "") -> list[ScopeStatus]:
+        return [kept.value async for kept in self._statuses.each(prefix)]
 
     async def write(
         self, scope: Scope, old: Kept[ScopeStatus] | None, new: ScopeStatus | None, *events: RecordEvent
@@ -66,7 +66,7 @@ class CheckStore:
         entries = entries_between(old.value if old else None, new, now)
         records = (
             SetRecord(
-                path=f"{SHEETS}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
+                path=f"{STATUSES}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
             ),
             *(SetRecord(path=f"{HISTORY}/{folder}{numbered(one.at_ms)}", body=to_json(one)) for one in entries),
             *(() if new else (SetRecord(path=f"{SEARCHES}/{folder}", body=b""),)),
@@ -79,14 +79,16 @@ class CheckStore:
         await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
 
     async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
+        """Returns every check of the framework. Without a bucket, each has its worst state in any enabled scope."""
         now = self._clock.unix_ms()
-        found = [one for sheet in await self._bearing_on(scope) for one in sheet.current(now)]
+        found = [one for status in await self._bearing_on(scope) for one in status.current(now)]
         return tuple(
             worst([one for one in found if one.check is check] or [unassessed(check, scope, NOT_ENABLED)])
             for check in checks_of(scope.framework)
         )
 
     async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
+        """Returns, for every check of the framework, spans that cover the period without holes, oldest first."""
         timelines = await self._timelines(scope, from_ms, to_ms)
         found = {}
         for check in checks_of(scope.framework):
@@ -103,7 +105,7 @@ class CheckStore:
         return since
 
     async def _bearing_on(self, scope: Scope) -> list[ScopeStatus]:
-        return [sheet for prefix in _prefixes(scope) for sheet in await self.sheets(prefix)]
+        return [status for prefix in _prefixes(scope) for status in await self.statuses(prefix)]
 
     async def _timelines(self, scope: Scope, from_ms: int, to_ms: int) -> list[Sequence[Entry]]:
         timelines: dict[str, list[Entry]] = defaultdict(list)
@@ -121,9 +123,9 @@ class CheckStore:
         for folder, count in counts.items():
             if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # what was trimmed may have been a violation
                 timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
-        for sheet in await self._bearing_on(scope):
-            if sheet.is_stale(self._clock.unix_ms()):
-                timelines[folder_of(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))
+        for status in await self._bearing_on(scope):
+            if status.is_stale(self._clock.unix_ms()):
+                timelines[folder_of(status.scope)].append(Entry(at_ms=status.looked_ms + 1, gap=True))
         return list(timelines.values())
 
 

@@ -38,8 +38,8 @@ class EndedProtections:
     name = "compliance.ends"
     idle_seconds = 10.0
 
-    def __init__(self, *, meta: MetaClient, clock: Clock, trail: AuditLog) -> None:
-        self._meta, self._trail = meta, trail
+    def __init__(self, *, meta: MetaClient, clock: Clock, audit: AuditLog) -> None:
+        self._meta, self._audit = meta, audit
         self._cursors = Records(KIND, Audited, meta=meta, clock=clock)
         self._searched = 0
 
@@ -50,14 +50,14 @@ class EndedProtections:
         after = max([self._searched, *(kept.value.event for kept in self._cursors.known(view))])
         page = view.events(ListEvents(after=after, kinds=(ENDED,), limit=EVENTS_A_TURN))
         for event in page.events:
-            await self._trail.record(_act(event))
+            await self._audit.record(_event(event))
         if page.events:
             await self._cursors.put(_ONE, Audited(event=page.events[-1].event))
         self._searched = page.events[-1].event if page.more else page.newest
         return Progress.BUSY if page.more else Progress.IDLE
 
 
-def _act(event: EventRow) -> AuditEvent:
+def _event(event: EventRow) -> AuditEvent:
     return AuditEvent(
         at_ms=event.unix_ms,
         kind=Kind.SYSTEM,

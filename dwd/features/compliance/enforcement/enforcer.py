@@ -1,4 +1,4 @@
-"""The check that all doors run after authentication: it refuses what the enabled frameworks forbid.
+"""The check that all APIs run after authentication: it refuses what the enabled frameworks forbid.
 
 Invariants: it decides from this node's memory, and asks control only before it would refuse for lack of news.
 Operators' calls that touch no object need no grant and no assigned token, so nothing here can lock them out.
@@ -18,10 +18,10 @@ from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.compliance.enforcement.safeguards import Safeguards, require_encrypted
 from dwd.features.compliance.enforcement.sessions import SIGN_IN_HEADER, Sessions
+from dwd.features.compliance.metrics import REFUSED
 from dwd.meta.client import MetaClient
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
-from dwd.runtime.observability.metrics import Audience, counter
 
 TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Interface.GRPC, Interface.REST})
@@ -46,23 +46,15 @@ _REST_DIGESTS = ("content-md5", "content-digest")
 """The headers that each API verifies against the body."""
 _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
 
-_REFUSED = counter(
-    "dwd.compliance.refused",
-    "Requests that an enforcer refused, without those of self-tests",
-    "{request}",
-    labels=("check",),
-    needed_by=Audience.OWNERS,
-)
-
 
 class Enforcer:
-    """`check` is plugged into the seam of the doors."""
+    """`check` is a middleware check."""
 
     def __init__(
-        self, *, meta: MetaClient, clock: Clock, register: GrantStore, sessions: Sessions, safeguards: Safeguards
+        self, *, meta: MetaClient, clock: Clock, access: GrantStore, sessions: Sessions, safeguards: Safeguards
     ) -> None:
         self._meta, self._view, self._clock = meta, meta.view, clock
-        self._register, self._sessions, self._safeguards = register, sessions, safeguards
+        self._access, self._sessions, self._safeguards = access, sessions, safeguards
 
     def check(self, request: Request) -> Awaitable[None] | None:
         """Raises PermissionDenied, or returns what may raise it."""
@@ -111,12 +103,12 @@ class Enforcer:
                 self._safeguards.check(request, switches)
         except PermissionDenied as error:
             if not request.canary:
-                _REFUSED.add(1, check=error.code.removeprefix(REFUSAL))
+                REFUSED.add(1, check=error.code.removeprefix(REFUSAL))
             raise
 
     def _admit(self, request: Request, guard: Guard, switches: Switches) -> None:
         if CheckId.UNIQUE_USER in guard:
-            holder = self._register.require_person(request, guard[CheckId.UNIQUE_USER])
+            holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             request.notes += f"person={holder.person}"
             if CheckId.PURPOSE in guard and request.effect in OF_OBJECTS and request.bucket:
                 grant = self._grant(request, holder)
@@ -131,7 +123,7 @@ class Enforcer:
     def _grant(self, request: Request, holder: Holder) -> Grant:
         purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""
         key = "" if request.action == _BEYOND_ITS_KEY else request.key
-        return self._register.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
+        return self._access.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
 
 
 def _is_of_data(request: Request) -> bool:

@@ -63,7 +63,7 @@ def unmet(scope: Scope, stored: Stored) -> Iterator[Floor]:
             yield floor
 
 
-def require_compliant(proposal: Proposal) -> None:
+def require_compliant(_context: object, proposal: Proposal) -> None:
     """Raises InvalidArgument for a switch, and PermissionDenied where the change goes below a floor."""
     if any(map(is_switch, proposal.edits)):
         raise InvalidArgument(

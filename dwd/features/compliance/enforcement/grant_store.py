@@ -13,9 +13,6 @@ from dwd.base.ids import hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.remarks import kept_remark
 from dwd.base.units import format_duration
-from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import form, length
 from dwd.features.compliance.enforcement.core.grants import (
     EMERGENCY_SECONDS_MAX,
     Grant,
@@ -28,6 +25,7 @@ from dwd.features.compliance.enforcement.core.grants import (
 )
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
+from dwd.features.compliance.settings import PERSON
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
@@ -41,17 +39,6 @@ GRANTS_PER_PERSON_MAX = 50
 REVIEWED_KEPT = 300
 """Older uses of emergency access remain only in the audit log."""
 REASON_CHARACTERS_MIN = 10
-PERSON = declare(
-    TextField(
-        name="compliance.person",
-        about="The name of a person who holds keys and grants. An operator is the person of the same name.",
-        rules=(
-            length(1, NAME_CHARACTERS_MAX + 1),
-            form("a-z, 0-9, dot, dash, underscore and @, the first a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
-        ),
-        refusal=Refusal(code="compliance.bad_person"),
-    )
-)
 
 
 class GrantStore:

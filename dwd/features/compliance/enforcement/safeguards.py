@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import CheckId
+from dwd.features.audit.recording.hook.jobs import job_accesses
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.schedules import schedules
@@ -17,15 +18,13 @@ from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.drills.watch import SCHEDULES
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow, Encryption
-from dwd.net.middleware.chain import Middleware
-from dwd.net.middleware.request import Audit, Effect, Interface, Request
+from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.access.public import ALL_BLOCKED
 from dwd.objects.access.stored_format import stored_block
 
 OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
 """The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
 
-_DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
 _DISPOSAL_DELETES = 1
 """The steps of a disposal after this one touch no object."""
 _Rule = Callable[[Request, Switches], None]
@@ -34,8 +33,8 @@ _Rule = Callable[[Request, Switches], None]
 class Safeguards:
     """Everything is decided from this node's copy of control. Checks raise PermissionDenied."""
 
-    def __init__(self, dr: DrContext, register: GrantStore) -> None:
-        self._view, self._register = dr.meta.view, register
+    def __init__(self, dr: DrContext, access: GrantStore) -> None:
+        self._view, self._access = dr.meta.view, access
         self._policies, self._schedules = policies(dr), schedules(dr)
         self._rules: Mapping[str, _Rule] = {
             "Admin/CreateBucket": _keep_encryption,
@@ -81,7 +80,7 @@ class Safeguards:
             return ""
         starter = Request(door=Interface.GRPC, who=job.asked_by, credential=name)
         try:
-            for access in _accesses(job.kind, {one.name: one.value for one in job.arguments}):
+            for access in job_accesses(job.kind, {one.name: one.value for one in job.arguments}):
                 self._require_grant(starter, *access, switches_of(self._view))
         except PermissionDenied as error:
             return f"{job.asked_by} started it, and needs a grant for it to go on: {error.message}"
@@ -89,21 +88,21 @@ class Safeguards:
 
     def _job(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
-        said = dict(message.arguments)
+        arguments = dict(message.arguments)
         source = target = ""
-        accesses = _accesses(message.kind, said)
+        accesses = job_accesses(message.kind, arguments)
         if message.kind == "bucket.copy":
             self._require_grant(request, *next(accesses), switches)
-            source, target = (said.get(end, "").partition("/")[0] for end in ("from", "to"))
+            source, target = (arguments.get(end, "").partition("/")[0] for end in ("from", "to"))
         elif message.kind == "backup.restore":
-            source = said.get("bucket", "")
-            target = said.get("to_bucket") or source
-        elif message.kind == "bucket.mirror" and said.get("outward", "no") != "no":
-            if framework := switches.guard(said.get("here", "")).get(CheckId.EGRESS):
+            source = arguments.get("bucket", "")
+            target = arguments.get("to_bucket") or source
+        elif message.kind == "bucket.mirror" and arguments.get("outward", "no") != "no":
+            if framework := switches.guard(arguments.get("here", "")).get(CheckId.EGRESS):
                 what = "a mirror would take objects to a server that this cluster cannot guard"
                 raise refusal(CheckId.EGRESS, framework, what, hint="back the bucket up instead: backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
-            target = said.get("here", "")
+            target = arguments.get("here", "")
         if source:
             self.require_inside(source, target, switches)
         require_encrypted(self._view.bucket(target[:64]), switches.guard(target))
@@ -112,9 +111,9 @@ class Safeguards:
 
     def _require_grant(self, request: Request, effect: Effect, bucket: str, prefix: str, switches: Switches) -> None:
         if bucket and CheckId.PURPOSE in (guard := switches.guard(bucket)):
-            holder = self._register.require_person(request, guard[CheckId.UNIQUE_USER])
+            holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             need = Need(holder.person, bucket[:64], effect, prefix, holder.purpose or "")
-            request.purpose = self._register.grant_for(need).purpose.value
+            request.purpose = self._access.grant_for(need).purpose.value
 
     def _keep_private(self, request: Request, switches: Switches) -> None:
         """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""
@@ -145,22 +144,6 @@ class Safeguards:
             raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
 
 
-def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
-    """Makes the start of a job durable in the trail before it reads, writes or deletes in a strict bucket.
-
-    That is the only record of those accesses. Raises Unavailable audit.unavailable.
-    """
-    if request.action != "Jobs/StartJob" or middleware.witness is None:
-        return None
-    message: Any = request.message
-    buckets = {bucket for _, bucket, _ in _accesses(message.kind, message.arguments)}
-    if message.kind == "bucket.mirror":
-        buckets.add(message.arguments.get("here", ""))
-    parts = [request.part(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
-    is_strict = any(demand(part) is Audit.STRICT for part in parts for demand in middleware.demands)
-    return middleware.witness.begin(request) if is_strict else None
-
-
 def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
     """Raises PermissionDenied for a guarded bucket that does not encrypt."""
     if row is not None and row.at_rest.encryption is Encryption.OFF and CheckId.ENCRYPTION in guard:
@@ -170,20 +153,6 @@ def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
 
 def how_to_encrypt(bucket: str) -> str:
     return f"run `dwctl bucket set {bucket} --encryption on`"
-
-
-def _accesses(kind: str, said: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
-    """Yields what a job does for its starter, with the bucket and the prefix. A restore needs no grant."""
-    if kind == "bucket.copy":
-        for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
-            bucket, _, prefix = said.get(end, "").partition("/")
-            yield effect, bucket, prefix
-    elif kind == "bucket.import" or (kind == "bucket.mirror" and said.get("outward", "no") == "no"):
-        yield Effect.WRITE, said.get("here", ""), said.get("prefix", "")
-        if said.get("delete", "no") != "no":
-            yield Effect.DELETE, said.get("here", ""), said.get("prefix", "")
-    elif kind in _DELETING:
-        yield Effect.DELETE, said.get("bucket", ""), said.get("prefix", "")
 
 
 def _is_last(request: Request, name: str, names: list[str]) -> bool:

@@ -61,7 +61,7 @@ class Persona(Enum):
 class S3Endpoint:
     """This node's S3 listener. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
 
-    address: str
+    address: Callable[[], Awaitable[str]]
     region: str
     pin: Callable[[], bytes] | None
 
@@ -89,21 +89,21 @@ def self_test_key() -> str:
 
 
 class SelfTestClient:
-    """Runs one self-test at a time. The node sets the S3 and admin endpoints once they are open."""
+    """Runs one self-test at a time."""
 
     def __init__(
         self,
         *,
         middleware: Middleware,
-        register: GrantStore,
+        access: GrantStore,
         sessions: Sessions,
         clock: Clock,
-        keys: dict[str, Credential] | None = None,
+        keys: dict[str, Credential],
+        endpoint: S3Endpoint,
+        admin: AdminCall,
     ) -> None:
-        self._middleware, self._register, self._sessions, self._clock = middleware, register, sessions, clock
-        self.keys = {} if keys is None else keys
-        self.s3_door: S3Endpoint | None = None
-        self.admin_door: AdminCall | None = None
+        self._middleware, self._access, self._sessions, self._clock = middleware, access, sessions, clock
+        self.keys, self.endpoint, self._admin = keys, endpoint, admin
 
     async def s3(self, persona: Persona, bucket: str, request: S3Request, *, plain: bool = False) -> Answer:
         """Sends one request with a key of its own. Raises as `send` does."""
@@ -116,23 +116,23 @@ class SelfTestClient:
         caller = Caller(user=NAME, access_key=made.id, admin=persona is Persona.OWNER)
         self.keys[made.id] = Credential(caller=caller, secret=made.secret)
         if persona.value >= Persona.PERSON.value:
-            self._register.canary_holders[made.id] = Holder(person=NAME)
+            self._access.canary_holders[made.id] = Holder(person=NAME)
         try:
             with self._granted(bucket if persona.value >= Persona.GRANTED.value else ""):
                 yield Keys(access_key=made.id, secret_key=made.secret)
         finally:
             del self.keys[made.id]
-            self._register.canary_holders.pop(made.id, None)
+            self._access.canary_holders.pop(made.id, None)
 
     async def send(
         self, keys: Keys | None, bucket: str, request: S3Request, *, plain: bool = False, presigned: bool = False
     ) -> Answer:
         """Sends a request over the network. Raises Unavailable if the listener is unreachable or fails."""
-        door, now = self.s3_door, self._clock.unix_ms() // 1_000
-        if door is None or not (plain or door.pin):
+        endpoint, address, now = self.endpoint, await self.endpoint.address(), self._clock.unix_ms() // 1_000
+        if not (plain or endpoint.pin):
             hint = "name a certificate under [tls] in the settings of every node"
             raise Unavailable("compliance.no_tls", "S3 has no TLS, so every request is refused before this", hint=hint)
-        place = ServerAddress(endpoint=f"{'http' if plain else 'https'}://{door.address}", region=door.region)
+        place = ServerAddress(endpoint=f"{'http' if plain else 'https'}://{address}", region=endpoint.region)
         signer, mark = Signer(bucket), secrets.token_hex(16)
         signed = signer.sign(request, place, keys or Keys(access_key="", secret_key=""), unix_seconds=now)
         if keys is None:
@@ -149,13 +149,13 @@ class SelfTestClient:
                         URL(signed.url, encoded=True),
                         headers={**signed.headers, HEADER: mark},
                         data=signed.document or None,
-                        ssl=aiohttp.Fingerprint(door.pin()) if door.pin and not plain else True,
+                        ssl=aiohttp.Fingerprint(endpoint.pin()) if endpoint.pin and not plain else True,
                         allow_redirects=False,
                     ) as response,
                 ):
                     status = response.status
             except (aiohttp.ClientError, OSError) as error:
-                if plain and door.pin and not seen and _is_hung_up(error):
+                if plain and endpoint.pin and not seen and _is_hung_up(error):
                     return Answer(code=REFUSAL + CheckId.TLS, admitted=False)  # the listener speaks TLS only
                 raise Unavailable("compliance.no_door", "the canary cannot reach S3 on its own node") from error
         if status >= 500 or status == 307:
@@ -168,12 +168,10 @@ class SelfTestClient:
         self, method: str, fields: Mapping[str, object], *, carry_out: bool = False, idle_ms: int = 0
     ) -> Answer:
         """Calls the admin API as an operator with the given idle time and a grant for the bucket in `fields`."""
-        if self.admin_door is None:
-            raise Unavailable("compliance.no_door", "the admin API is not open yet")
         self._sessions.canaries[_OPERATOR] = self._clock.unix_ms() - idle_ms
         try:
             with self._granted(str(fields.get("bucket", ""))):
-                await self.admin_door(method, fields, carry_out)
+                await self._admin(method, fields, carry_out)
         except DwError as error:
             return Answer(code=error.code, admitted=False)
         finally:
@@ -182,7 +180,7 @@ class SelfTestClient:
 
     @contextmanager
     def _granted(self, bucket: str) -> Iterator[None]:
-        self._register.canary_grant = Grant(
+        self._access.canary_grant = Grant(
             id="canary",
             bucket=bucket,
             person=NAME,
@@ -193,7 +191,7 @@ class SelfTestClient:
         try:
             yield
         finally:
-            self._register.canary_grant = None
+            self._access.canary_grant = None
 
     @contextmanager
     def _watching(self, mark: str) -> Iterator[tuple[list[Request], list[Request]]]:

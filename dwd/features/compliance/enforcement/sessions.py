@@ -7,7 +7,6 @@ time that control is behind: a fifteenth of the limit, and one rest of the worke
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,8 +16,7 @@ from dwd.base.errors import DwError
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.units import format_period
 from dwd.features.compliance.enforcement.core.switches import refusal
-from dwd.features.compliance.enforcement.guards import switches_of
-from dwd.features.compliance.enforcement.settings import LOGOFF
+from dwd.features.compliance.settings import LOGOFF
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.runtime.worker import Progress
@@ -51,10 +49,6 @@ class Sessions:
     @property
     def limit_ms(self) -> int:
         return LOGOFF.of(self._meta.view.topology()) * 1_000
-
-    def logoff_seconds(self) -> float:
-        """Returns the limit, which is infinite while no framework asks for one."""
-        return self.limit_ms / 1_000 if CheckId.LOGOFF in switches_of(self._meta.view).anywhere else math.inf
 
     def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
         """Counts a request as use. What it returns for a session that seems over raises PermissionDenied if it is."""

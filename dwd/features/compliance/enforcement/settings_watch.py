@@ -11,15 +11,16 @@ from dataclasses import dataclass, field, replace
 from dwd.base.clock import Clock
 from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
+from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Texts
 from dwd.base.units import first_few
-from dwd.features.compliance.enforcement.check_store import SHEETS
+from dwd.features.compliance.enforcement.check_store import STATUSES
 from dwd.features.compliance.enforcement.core.baseline import Baseline, advanced, differing, taken
 from dwd.features.compliance.enforcement.core.switches import is_switch
 from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.repairs import SettingsRepairs
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.lookup import node_name
@@ -31,9 +32,7 @@ from dwd.runtime.worker import Progress
 
 KIND = "compliance.baseline"
 BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
-MENDED = "a scan found the settings damaged or changed by hand in the database"
-MENDED_SECONDS = 15 * 60
-"""How long a finding of the scan is told. The other replicas mend the rows in seconds, and nobody would learn of it."""
+REPAIRED = "a scan found the settings damaged or changed by hand in the database"
 _ONE = "settings"
 
 
@@ -50,23 +49,24 @@ class SettingsWatch:
     name = "compliance.settings"
     idle_seconds = 30.0
 
-    def __init__(self, *, node: NodeId, meta: MetaClient, clock: Clock, ring: Keyring, names: Collection[str]) -> None:
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        meta: MetaClient,
+        clock: Clock,
+        ring: Keyring,
+        names: Collection[str],
+        repairs: SettingsRepairs,
+        own_violations: Callable[[], dict[str, CheckFinding]],
+    ) -> None:
         self._node, self._meta, self._names = node, meta, names
         self._baselines = VerifiedRecords(KIND, Baseline, meta=meta, clock=clock, ring=ring)
         self._drifts = Records("compliance.drift", Drift, meta=meta, clock=clock)
-        self._clock = clock
-        self._mended_until_ms = 0
-        self.own_violations: Callable[[], dict[str, CheckFinding]] = dict
-
-    def found_wrong(self, group: GroupId, why: str) -> None:
-        """Takes note that a scan found other rows in this node's replica than were written."""
-        if group == CONTROL_GROUP and "table settings " in why:
-            self._mended_until_ms = self._clock.unix_ms() + MENDED_SECONDS * 1000
+        self._clock, self._repairs, self._own_violations = clock, repairs, own_violations
 
     async def work(self) -> Progress:
         view = self._meta.view
-        if view.topology_or_none() is None:
-            return Progress.IDLE
         if is_sealed := view.has_records(KIND):
             expected, _ = self.look()
             if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
@@ -75,9 +75,9 @@ class SettingsWatch:
             return Progress.IDLE
         # Violations are told before any framework is enabled, so that its first assessment is right.
         own, nothing = hex_id(self._node), Drift(what="")
-        told = next((kept.value for kept in self._drifts.known(view, own)), nothing)
-        found = Drift(what=self._own_drift() if is_sealed else told.what, violations=self.own_violations())
-        if found != told:
+        reported = next((kept.value for kept in self._drifts.known(view, own)), nothing)
+        found = Drift(what=self._own_drift() if is_sealed else reported.what, violations=self._own_violations())
+        if found != reported:
             await (self._drifts.remove(own) if found == nothing else self._drifts.put(own, found))
         return Progress.IDLE
 
@@ -102,7 +102,7 @@ class SettingsWatch:
         baseline, and raises the settings that the framework demands. Raises Conflict if they change meanwhile.
         """
         view = self._meta.view
-        if not view.has_records(KIND) and not view.has_records(SHEETS):  # else a hand has removed the baseline
+        if not view.has_records(KIND) and not view.has_records(STATUSES):  # else a hand has removed the baseline
             await self.seal()
         rows, history = view.stored_settings()
         floors = unmet(scope, Texts({row.name: row.value for row in rows}))
@@ -122,10 +122,10 @@ class SettingsWatch:
         """Says what was changed by hand on any node. It is empty while all is well."""
         view = self._meta.view
         topology = view.topology()
-        told = {NodeId(parse_hex_id(kept.name)): kept.value.what for kept in self._drifts.known(view)}
-        told[self._node] = self._own_drift()
+        reported = {NodeId(parse_hex_id(kept.name)): kept.value.what for kept in self._drifts.known(view)}
+        reported[self._node] = self._own_drift()
         found = (
-            f"on {node_name(topology, node)}, {what}" for node, what in told.items() if what and topology.node(node)
+            f"on {node_name(topology, node)}, {what}" for node, what in reported.items() if what and topology.node(node)
         )
         return min(found, default="")
 
@@ -138,7 +138,7 @@ class SettingsWatch:
         )
         if keys:
             return f"{first_few(keys, 3)} was changed by hand in the database"
-        return MENDED if self._clock.unix_ms() < self._mended_until_ms else ""
+        return REPAIRED if self._repairs.is_recent() else ""
 
     def _is_setting(self, row: SettingRow) -> bool:
         return split_key(row.name)[0] in self._names

@@ -38,9 +38,9 @@ class Holders:
     """
 
     def __init__(
-        self, meta: MetaClient, clock: Clock, register: GrantStore, scope_of: Callable[[str, bytes], Sequence[str]]
+        self, meta: MetaClient, clock: Clock, access: GrantStore, scope_of: Callable[[str, bytes], Sequence[str]]
     ) -> None:
-        self._meta, self._clock, self._register, self._scope_of = meta, clock, register, scope_of
+        self._meta, self._clock, self._access, self._scope_of = meta, clock, access, scope_of
 
     async def accounts(self) -> list[Entry]:
         """Returns the operators, users and tokens that are in force, with their roles."""
@@ -60,7 +60,7 @@ class Holders:
         """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
         accounts, granted = await self.accounts(), await self._granted()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
-        owners = {key: holder.person async for key, holder in self._register.holders.each()}
+        owners = {key: holder.person async for key, holder in self._access.holders.each()}
         found = []
         for one in accounts:
             keys = await self._keys(one.name) if one.kind == "user" else []
@@ -96,7 +96,7 @@ class Holders:
         for holder, buckets in with_acls.items():  # it comes first, so that RIGHTS_MAX never hides it
             effect = "make objects public" if holder == EVERYONE else "give other users access"
             granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {first_few(buckets)}")
-        async for _, grant in self._register.grants.each():
+        async for _, grant in self._access.grants.each():
             if not grant.is_over(self._clock.unix_ms()):
                 right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} by a grant"
                 granted[f"person/{grant.person}"].append(right)

@@ -10,31 +10,32 @@ One command changes all that belongs together, and records the event.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope
 from dwd.base.ids import event_name
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.units import first_few
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.reports.core import incidents as rules
 from dwd.features.compliance.reports.core.incidents import CLOSED, Change, Incident, Timeline, TimelineEntry
-from dwd.features.compliance.reports.settings import INCIDENT_SILENCE
+from dwd.features.compliance.settings import INCIDENT_SILENCE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
-from dwd.meta.records import UPDATE_ATTEMPTS, Kept, Records, numbered
+from dwd.meta.records import Kept, Records, numbered, until_uncontended
 
 OPEN_MAX = 200
 INCIDENTS_MAX = 10_000
 """Incidents are never removed. The limit keeps them from filling control."""
 LEAD_MS = 15 * 60_000
 """The time line begins so long before the incident."""
-_OPEN, _CLOSED, _STORY, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
+_OPEN, _CLOSED, _TIMELINE, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,7 @@ class Incidents:
         self._meta, self._clock = meta, clock
         self._open = Records(_OPEN, Incident, meta=meta, clock=clock)
         self._closed = Records(_CLOSED, Incident, meta=meta, clock=clock)
-        self._stories = Records(_STORY, Timeline, meta=meta, clock=clock)
+        self._timelines = Records(_TIMELINE, Timeline, meta=meta, clock=clock)
         self._count = Records(_COUNT, _Count, meta=meta, clock=clock)
 
     async def open(self, title: str, change: Change, *, began_ms: int, by: str) -> Incident:
@@ -76,25 +77,27 @@ class Incidents:
                 updated_unix_ms=now_ms,
             )
             first = replace(change, status=rules.OPEN, severity=change.severity or "medium", owner=change.owner or by)
-            incident, story = rules.changed(blank, Timeline(), first, by=by, now_ms=now_ms)
+            incident, timeline = rules.changed(blank, Timeline(), first, by=by, now_ms=now_ms)
             counted = SetRecord(
                 path=f"{_COUNT}/all", body=to_json(_Count(number)), expected=count.revision if count else ABSENT
             )
-            await self._keep(incident, story, "opened", revision=ABSENT, also=(counted,))
+            await self._keep(incident, timeline, "opened", revision=ABSENT, also=(counted,))
             return incident
 
-        return await _uncontended(attempt)
+        return await until_uncontended("incidents", attempt)
 
     async def change(self, name: str, change: Change, *, by: str) -> Incident:
         """Updates or closes an incident. Raises NotFound, InvalidArgument, Conflict."""
 
         async def attempt() -> Incident:
             old, kept = await self._find(name)
-            incident, story = rules.changed(old, kept.value, change, by=by, now_ms=self._clock.unix_ms())
-            await self._keep(incident, story, CLOSED if change.status == CLOSED else "updated", revision=kept.revision)
+            incident, timeline = rules.changed(old, kept.value, change, by=by, now_ms=self._clock.unix_ms())
+            await self._keep(
+                incident, timeline, CLOSED if change.status == CLOSED else "updated", revision=kept.revision
+            )
             return incident
 
-        return await _uncontended(attempt)
+        return await until_uncontended("incidents", attempt)
 
     async def show(self, name: str) -> tuple[Incident, Timeline]:
         """The story of an open incident includes the events up to now. Raises NotFound."""
@@ -126,9 +129,7 @@ class Incidents:
         if not silent:
             return None
         hint = f"say how it stands: `dwctl incident update {silent[0]} --note TEXT`"
-        return CheckFinding(
-            state=State.VIOLATED, why=f"nobody attends to the open incident {first_few(silent)}", hint=hint
-        )
+        return violation(f"nobody attends to the open incident {first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
         """The canary is never stored, because no incident can be removed."""
@@ -144,13 +145,13 @@ class Incidents:
     async def _find(self, name: str) -> tuple[Incident, Kept[Timeline]]:
         """Reads the story first: whoever goes by its revision has then seen an incident that is no older."""
         key = _key(name)
-        story = await self._stories.find(key)
-        found = story and (await self._open.find(key) or await self._closed.find(key))
-        if not story or not found:
+        timeline = await self._timelines.find(key)
+        found = timeline and (await self._open.find(key) or await self._closed.find(key))
+        if not timeline or not found:
             raise NotFound(
                 "incident.not_found", f"there is no incident {name[:32]!r}", hint="see `dwctl incident list`"
             )
-        return found.value, story
+        return found.value, timeline
 
     async def _require_room(self, number: int, title: str) -> None:
         others = [kept.value async for kept in self._open.each()]
@@ -162,10 +163,10 @@ class Incidents:
             raise Conflict("incident.too_many", message, hint="close those that are over")
 
     async def _keep(
-        self, incident: Incident, story: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()
+        self, incident: Incident, timeline: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()
     ) -> None:
-        key, body, story = _key(incident.id), to_json(incident), await self._with_events(incident, story)
-        records = [SetRecord(path=f"{_STORY}/{key}", body=to_json(story), expected=revision), *also]
+        key, body, timeline = _key(incident.id), to_json(incident), await self._with_events(incident, timeline)
+        records = [SetRecord(path=f"{_TIMELINE}/{key}", body=to_json(timeline), expected=revision), *also]
         records.append(SetRecord(path=f"{_OPEN}/{key}", body=b"" if incident.status == CLOSED else body))
         if incident.status == CLOSED:
             records.append(SetRecord(path=f"{_CLOSED}/{key}", body=body))
@@ -173,22 +174,22 @@ class Incidents:
             kind=f"incident.{verb}",
             text=f"Incident {incident.id} was {verb}: {incident.title}",
             about=(f"incident/{incident.id}",),
-            by=story.notes[-1].by,
+            by=timeline.notes[-1].by,
         )
         await self._meta.control(SetRecords(records=tuple(records), events=(event,)), deadline=self._deadline())
 
-    async def _with_events(self, incident: Incident, story: Timeline) -> Timeline:
+    async def _with_events(self, incident: Incident, timeline: Timeline) -> Timeline:
         """Adds the events about its subjects, and then all warnings of its time."""
         since = ListEvents(since_unix_ms=max(1, incident.began_unix_ms - LEAD_MS), limit=rules.EVENTS_MAX + 1)
-        queries = [replace(since, about=(subject,)) for subject in story.about]
+        queries = [replace(since, about=(subject,)) for subject in timeline.about]
         for query in (*queries, replace(since, severity=Severity.WARNING)):
             rows = (await self._meta.read(query, deadline=self._deadline())).events
             moments = (
                 TimelineEntry(unix_ms=row.unix_ms, text=row.text, by=row.by, event=event_name(row.event))
                 for row in rows
             )
-            story = rules.with_events(story, moments)
-        return story
+            timeline = rules.with_events(timeline, moments)
+        return timeline
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -196,13 +197,3 @@ class Incidents:
 
 def _key(name: str) -> str:
     return numbered(parse_number(name.removeprefix("i")) or 0)
-
-
-async def _uncontended(attempt: Callable[[], Awaitable[Incident]]) -> Incident:
-    for _ in range(UPDATE_ATTEMPTS):
-        try:
-            return await attempt()
-        except Conflict as error:
-            if error.code != "meta.record_changed":
-                raise
-    raise Busy("meta.record_contended", "others keep changing incidents", hint="try again")

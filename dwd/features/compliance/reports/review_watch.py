@@ -12,7 +12,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.reports.core.reviews import Decision, Entry, Stage, decisions_when_due, finding_of
 from dwd.features.compliance.reports.holders import CANARY
 from dwd.features.compliance.reports.reviews import Reviews
-from dwd.features.compliance.reports.settings import REVIEW_INTERVAL
+from dwd.features.compliance.settings import REVIEW_INTERVAL
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.queries import GetUser

@@ -65,8 +65,8 @@ _Pages = dict[str, _Page]
 class Reviews:
     """It holds no state. Every method raises what reading and changing control raises."""
 
-    def __init__(self, meta: MetaClient, clock: Clock, trail: AuditLog, holders: Holders) -> None:
-        self._meta, self._clock, self._trail = meta, clock, trail
+    def __init__(self, meta: MetaClient, clock: Clock, audit: AuditLog, holders: Holders) -> None:
+        self._meta, self._clock, self._audit = meta, clock, audit
         self._heads = Records("review.head", _Head, meta=meta, clock=clock)
         self._pages = Records("review.page", _Page, meta=meta, clock=clock)
         self.holders = holders
@@ -185,7 +185,7 @@ class Reviews:
             await self.holders.end(entry)
         except SafetyRefused as refusal:
             return replace(entry, decision=Decision.SPARED, note=refusal.message)
-        act = AuditEvent(
+        event = AuditEvent(
             at_ms=self._clock.unix_ms(),
             kind=Kind.SYSTEM,
             outcome=Outcome.OK,
@@ -193,7 +193,7 @@ class Reviews:
             target=entry.holder,
             detail=f"review {review.id}, by {entry.by}: {entry.note}",
         )
-        self._trail.note(act)
+        self._audit.note(event)
         await self._tell(
             review, "expired", f"ended the access of {entry.holder}", by=entry.by, severity=Severity.WARNING
         )

@@ -5,11 +5,9 @@ from __future__ import annotations
 from functools import partial
 
 from dwd.api.admin.scopes import scope_of
-from dwd.base.formats.compliance import Check, CheckId
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.holders import Holders
-from dwd.features.compliance.reports.incidents import Incidents
 from dwd.features.compliance.reports.review_watch import ReviewWatch
 from dwd.features.compliance.reports.reviews import Reviews
 from dwd.features.context import FeatureContext, per_node
@@ -27,9 +25,9 @@ def reviews_of(context: FeatureContext) -> Reviews:
     return Reviews(meta, clock, context.get(AuditContext).recorder, holders)
 
 
-def reviewing(context: FeatureContext, reviews: Reviews) -> dict[CheckId, Check]:
-    """Adds the worker, and returns the checks."""
-    meta = context.meta
-    watch = ReviewWatch(reviews, meta, context.clock, context.cluster)
-    context.workers.add(watch)
-    return {CheckId.ACCESS_REVIEW: watch, CheckId.INCIDENTS: Incidents(meta, context.clock)}
+def review_watch(context: FeatureContext) -> ReviewWatch:
+    return ReviewWatch(reviews_of(context), context.meta, context.clock, context.cluster)
+
+
+def workers(context: FeatureContext) -> tuple[ReviewWatch]:
+    return (review_watch(context),)

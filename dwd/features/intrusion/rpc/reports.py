@@ -41,11 +41,11 @@ def encode_report(report: Report) -> pb.ReportRequestsRequest:
     )
 
 
-def decode_report(told: pb.ReportRequestsRequest) -> Report:
+def decode_report(reported: pb.ReportRequestsRequest) -> Report:
     return Report(
-        uses=tuple(Use(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in told.uses),
+        uses=tuple(Use(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in reported.uses),
         failures=tuple(
             Failures(address=one.address, count=one.count, keys=dict(one.keys), unknown=set(one.unknown))
-            for one in told.failures
+            for one in reported.failures
         ),
     )

@@ -20,6 +20,7 @@ from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import advisories_pb2 as pb
 from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesStub
+from dwd.runtime import lazy
 from dwd.runtime.concurrency import for_each_concurrent
 
 if TYPE_CHECKING:
@@ -56,8 +57,8 @@ class ClusterScans:
         alike: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
 
         async def ask(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
-            told = await call(stub.GetInventory, pb.GetInventoryRequest(local=True), seconds=seconds, mutation=False)
-            alike[told.SerializeToString()].append(name)
+            reply = await call(stub.GetInventory, pb.GetInventoryRequest(local=True), seconds=seconds, mutation=False)
+            alike[reply.SerializeToString()].append(name)
 
         silent = await self._ask_others(ask)
         mine = [replace(one, places=(self.own.node,)) for one in await self.own.components()]
@@ -68,8 +69,8 @@ class ClusterScans:
         scans = [self.own.last_scan()]
 
         async def ask(stub: AdvisoriesAsyncStub, _name: str, seconds: float) -> None:
-            told = await call(stub.ListScans, pb.ListScansRequest(local=True), seconds=seconds, mutation=False)
-            scans.extend(scans_of(told))
+            reply = await call(stub.ListScans, pb.ListScansRequest(local=True), seconds=seconds, mutation=False)
+            scans.extend(scans_of(reply))
 
         silent = await self._ask_others(ask)
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
@@ -78,7 +79,11 @@ class ClusterScans:
     async def evidence(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
         inventory, scans = await asyncio.gather(self.inventory(), self.last_scans())
-        return await asyncio.to_thread(_files, inventory, scans, self._clock.unix_ms())
+        sbom, now = await lazy.load("dwd.features.vulnerabilities.core.sbom:sbom"), self._clock.unix_ms()
+        return {
+            "sbom.cdx.json": await asyncio.to_thread(sbom, inventory.components, now_unix_ms=now, gaps=inventory.gaps),
+            "scans.json": await asyncio.to_thread(to_json, _Evidence(nodes=scans)),
+        }
 
     async def _ask_others(self, ask: Callable[[AdvisoriesAsyncStub, str, float], Awaitable[None]]) -> dict[str, str]:
         """Returns the names of the nodes that gave no answer, and why."""
@@ -98,15 +103,6 @@ class ClusterScans:
 
 
 def _joined(mine: list[Component], alike: Mapping[bytes, list[str]]) -> tuple[Component, ...]:
-    told = ((one, names) for said, names in alike.items() for one in pb.Inventory.FromString(said).components)
-    found = merged([*mine, *(replace(component_of(one), places=tuple(names)) for one, names in told)])
+    reply = ((one, names) for said, names in alike.items() for one in pb.Inventory.FromString(said).components)
+    found = merged([*mine, *(replace(component_of(one), places=tuple(names)) for one, names in reply)])
     return tuple(replace(one, places=tuple(sorted(one.places, key=natural))) for one in found)
-
-
-def _files(inventory: Inventory, scans: tuple[NodeScan, ...], now_unix_ms: int) -> dict[str, bytes]:
-    from dwd.features.vulnerabilities.core.sbom import sbom
-
-    return {
-        "sbom.cdx.json": sbom(inventory.components, now_unix_ms=now_unix_ms, gaps=inventory.gaps),
-        "scans.json": to_json(_Evidence(nodes=scans)),
-    }

@@ -22,10 +22,10 @@ def component_message(one: Component) -> pb.SoftwareComponent:
     return pb.SoftwareComponent(**asdict(one))
 
 
-def component_of(told: pb.SoftwareComponent) -> Component:
-    places, needs = tuple(told.places), tuple(told.needs)
+def component_of(sent: pb.SoftwareComponent) -> Component:
+    places, needs = tuple(sent.places), tuple(sent.needs)
     return Component(
-        name=told.name, version=told.version, cpe=told.cpe, places=places, licence=told.licence, needs=needs
+        name=sent.name, version=sent.version, cpe=sent.cpe, places=places, licence=sent.licence, needs=needs
     )
 
 
@@ -61,28 +61,28 @@ def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
 
 
 def scans_of(reply: pb.ListScansReply) -> Iterator[NodeScan]:
-    for told in reply.scans:
+    for sent in reply.scans:
         yield NodeScan(
-            node=told.node,
-            verdict=ScanOutcome(told.verdict) if told.verdict in set(ScanOutcome) else ScanOutcome.UNKNOWN,
-            is_configured=told.configured,
-            scanned_unix_ms=told.scanned_unix_ms,
-            findings=tuple(_finding(one) for one in reply.findings if told.node in one.component.places),
-            sources=tuple(told.sources),
-            doubts=tuple(told.doubts),
-            notes=tuple(told.notes),
+            node=sent.node,
+            verdict=ScanOutcome(sent.verdict) if sent.verdict in set(ScanOutcome) else ScanOutcome.UNKNOWN,
+            is_configured=sent.configured,
+            scanned_unix_ms=sent.scanned_unix_ms,
+            findings=tuple(_finding(one) for one in reply.findings if sent.node in one.component.places),
+            sources=tuple(sent.sources),
+            doubts=tuple(sent.doubts),
+            notes=tuple(sent.notes),
         )
 
 
-def _finding(told: pb.ScanFinding) -> Vulnerability:
-    score, rated = told.score if told.HasField("score") else None, told.severity in set(Severity)
+def _finding(sent: pb.ScanFinding) -> Vulnerability:
+    score, rated = sent.score if sent.HasField("score") else None, sent.severity in set(Severity)
     return Vulnerability(
-        id=told.id,
-        aliases=tuple(told.aliases),
-        component=component_of(told.component),
-        summary=told.summary,
-        rating=Rating(severity=Severity(told.severity), score=score, vector=told.vector) if rated else None,
-        fixed_in=told.fixed_in,
-        ignored=told.ignored,
-        fails=told.fails,
+        id=sent.id,
+        aliases=tuple(sent.aliases),
+        component=component_of(sent.component),
+        summary=sent.summary,
+        rating=Rating(severity=Severity(sent.severity), score=score, vector=sent.vector) if rated else None,
+        fixed_in=sent.fixed_in,
+        ignored=sent.ignored,
+        fails=sent.fails,
     )

@@ -68,8 +68,8 @@ def html(scan: Scan) -> bytes:
         Section("Sources", (100,), (), [(one,) for one in scan.sources]),
         Section("Components", (28, 14, 22, 36), ("Name", "Version", "Licence", "Found in"), components),
     )
-    said = f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings fail from {scan.fail_on} on."
-    return as_html(Sheet(title="Scan of dependencies", verdict=scan.verdict, summary=said, sections=sections))
+    text = f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings fail from {scan.fail_on} on."
+    return as_html(Sheet(title="Scan of dependencies", verdict=scan.verdict, summary=text, sections=sections))
 
 
 def sarif(scan: Scan) -> bytes:

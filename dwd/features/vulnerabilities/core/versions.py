@@ -47,7 +47,7 @@ def affects(advisory: Advisory, version: Version) -> bool:
 
 def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
     """Returns the lowest later version that fixes it by all these advisories, or nothing where they name none."""
-    told = list(advisories)
-    fixes = {fix: span.fixed for one in told for span in one.spans if (fix := ordered(span.fixed, one.subject))}
-    later = (fix for fix in sorted(fixes) if fix > version and not any(affects(one, fix) for one in told))
+    reported = list(advisories)
+    fixes = {fix: span.fixed for one in reported for span in one.spans if (fix := ordered(span.fixed, one.subject))}
+    later = (fix for fix in sorted(fixes) if fix > version and not any(affects(one, fix) for one in reported))
     return next((fixes[fix] for fix in later), "")

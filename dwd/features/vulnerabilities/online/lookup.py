@@ -44,9 +44,9 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
 
     strange = (one for one in components if not one.cpe and one not in packages)
     known = AdvisorySet(doubts=tuple(f"nobody was asked about {one}, which is no proper pin" for one in strange))
-    known += await _told("OSV through pip-audit", osv)
-    known += await _told("the package index through pip", index)
-    return known + await _told("NVD", partial(nvd.about, products)) if products else known
+    known += await _reported("OSV through pip-audit", osv)
+    known += await _reported("the package index through pip", index)
+    return known + await _reported("NVD", partial(nvd.about, products)) if products else known
 
 
 def _is_pin(package: Component) -> bool:
@@ -56,7 +56,7 @@ def _is_pin(package: Component) -> bool:
     return False
 
 
-async def _told(source: str, question: Callable[[], Awaitable[list[Advisory]]]) -> AdvisorySet:
+async def _reported(source: str, question: Callable[[], Awaitable[list[Advisory]]]) -> AdvisorySet:
     try:
         return AdvisorySet(advisories=tuple(await question()), sources=(source,))
     except (Unavailable, Corrupt) as error:

@@ -28,15 +28,15 @@ class Nvd:
         """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
         found: list[Advisory] = []
         for product in sorted(products):
-            told = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
-            if not told:  # each of them has had a CVE, so NVD has renamed it or has lost its data
+            reported = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
+            if not reported:  # each of them has had a CVE, so NVD has renamed it or has lost its data
                 raise Corrupt("advisories.malformed", f"it knows nothing of {product}")
             known = product_of(product)
             if known.cna:
-                told |= await self._advisories(product, {"sourceIdentifier": known.cna})
+                reported |= await self._advisories(product, {"sourceIdentifier": known.cna})
             for keyword in known.keywords:
-                told |= await self._advisories(product, {"keywordSearch": keyword})
-            found += told.values()
+                reported |= await self._advisories(product, {"keywordSearch": keyword})
+            found += reported.values()
         return found
 
     async def rating(self, cve: str) -> Rating | None:

@@ -71,11 +71,11 @@ async def audited(program: Path, packages: Sequence[Component], osv_url: str) ->
     options = ("--vulnerability-service", "osv", "--osv-url", f"{osv_url.rstrip('/')}/query", "--format", "json")
     for batch in _batches(packages):
         words = (str(program), *options, "--no-deps", "--disable-pip", "--strict", "--progress-spinner", "off")
-        said = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
-        audit = await asyncio.to_thread(read, _Audit, said, "its report")
-        told = {canonicalize_name(one.name): one.vulns for one in audit.dependencies if one.vulns is not None}
-        _require_all(batch, told)
-        found += [_advisory(one, package) for package in batch for one in told[canonicalize_name(package.name)]]
+        text = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
+        audit = await asyncio.to_thread(read, _Audit, text, "its report")
+        reported = {canonicalize_name(one.name): one.vulns for one in audit.dependencies if one.vulns is not None}
+        _require_all(batch, reported)
+        found += [_advisory(one, package) for package in batch for one in reported[canonicalize_name(package.name)]]
     return found
 
 
@@ -85,11 +85,11 @@ async def yanked(program: Path, packages: Sequence[Component]) -> list[Advisory]
     options = ("--dry-run", "--no-deps", "--ignore-installed", "--only-binary", ":all:", "--report", "-", "--quiet")
     for batch in _batches(packages):
         words = (str(program.with_name("python")), "-m", "pip", "install", *options, "--disable-pip-version-check")
-        said = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
-        report = await asyncio.to_thread(read, _Installation, said, "its report")
-        told = {canonicalize_name(one.metadata.name): one.is_yanked for one in report.install}
-        _require_all(batch, told)
-        found += [_withdrawal(one) for one in batch if told[canonicalize_name(one.name)]]
+        text = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
+        report = await asyncio.to_thread(read, _Installation, text, "its report")
+        reported = {canonicalize_name(one.metadata.name): one.is_yanked for one in report.install}
+        _require_all(batch, reported)
+        found += [_withdrawal(one) for one in batch if reported[canonicalize_name(one.name)]]
     return found
 
 
@@ -106,10 +106,10 @@ def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
         raise Corrupt("advisories.malformed", f"it says nothing of {first_few(lacking)}")
 
 
-def _advisory(told: _Vulnerability, package: Component) -> Advisory:
+def _advisory(reported: _Vulnerability, package: Component) -> Advisory:
     subject = package.subject
     version = ordered(package.version, subject)
-    later = (fix for fix in told.fix_versions if (place := ordered(fix, subject)) and version and place > version)
+    later = (fix for fix in reported.fix_versions if (place := ordered(fix, subject)) and version and place > version)
     fix = next(later, "")
     span = (
         VersionRange(first=package.version, fixed=fix)
@@ -117,7 +117,11 @@ def _advisory(told: _Vulnerability, package: Component) -> Advisory:
         else VersionRange(first=package.version, last=package.version)
     )
     return Advisory(
-        id=told.id, subject=subject, aliases=told.aliases, summary=sanitized(told.description), spans=(span,)
+        id=reported.id,
+        subject=subject,
+        aliases=reported.aliases,
+        summary=sanitized(reported.description),
+        spans=(span,),
     )
 
 
@@ -148,14 +152,14 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
                 await ended(child)
             out.seek(0)
             err.seek(max(0, err.tell() - KIB))
-            said, complaint = out.read(OUTPUT_BYTES_MAX), err.read(KIB).decode(errors="replace")
+            text, complaint = out.read(OUTPUT_BYTES_MAX), err.read(KIB).decode(errors="replace")
     except TimeoutError:
         raise Unavailable("advisories.unreachable", f"it did not end within {RUN_SECONDS:g} s") from None
     except OSError as error:
         raise Unavailable("advisories.no_program", f"it cannot be run: {error.strerror}") from None
-    if code not in fine or not said:
+    if code not in fine or not text:
         raise Unavailable("advisories.unreachable", _cause(complaint) or f"it ended with {code}")
-    return said
+    return text
 
 
 def _cause(complaint: str) -> str:

@@ -130,7 +130,7 @@ def test_flood_from_one_address_makes_few_records_in_bounded_memory() -> None:
         for number in range(5_000):
             watched.send(key, AWAY, wrong=True)
             watched.send(f"MADE{second}-{number}", AWAY)
-        assert len(watched.intrusion.tally._failures[AWAY].unknown) == KEYS_MAX
+        assert len(watched.intrusion.activity._failures[AWAY].unknown) == KEYS_MAX
         watched.passes(1)
     assert [one.detector for one in watched.findings] == ["brute_force", "enumeration"]
     assert watched.writes - before == 2
@@ -143,7 +143,7 @@ def test_flood_from_many_addresses_is_bounded_in_lockouts_and_findings() -> None
         for number in range(2 * (ADDRESSES_MAX + 5)):
             watched.send(key, f"11.{second}.{number // 2}.1", wrong=True)
         watched.passes(1)
-    assert watched.intrusion.tally.missed == 12 * 10
+    assert watched.intrusion.activity.missed == 12 * 10
     assert len(watched.lockouts.in_force(watched.clock.unix_ms())) == watched.writes == GUESSERS_MAX
     assert len(watched.findings) < GUESSERS_MAX + 40
     watched.passes(30 * 60)

@@ -114,7 +114,7 @@ def test_rate_is_found_also_when_it_comes_from_more_addresses_than_a_report_hold
     key = watched.key("ann", home=HOME)
     for number in range(3 * USES_MAX):
         watched.send(key, f"11.0.{number // 200}.{number % 200}", presigned=True)
-    assert len(watched.intrusion.tally._uses) == USES_MAX * 5 // 4 + 1
+    assert len(watched.intrusion.activity._uses) == USES_MAX * 5 // 4 + 1
     watched.passes(1)
     assert watched.told() == ["rate alert KEY0 of user/ann"]
 

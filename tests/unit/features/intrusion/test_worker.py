@@ -216,7 +216,7 @@ async def test_accounts_that_are_not_used_any_more_are_forgotten(nodes: Nodes) -
 
 
 async def test_rehearsal_locks_the_canary_at_once_and_leaves_no_trace(nodes: Nodes) -> None:
-    with nodes.monitors[1].rehearsal("CANARY"):
+    with nodes.monitors[1].lockout_trial("CANARY"):
         assert [nodes.send(1, "CANARY", WRONG, canary=True) for _ in range(7)] == [WRONG] * 6 + [LOCKED_OUT]
     assert not nodes.send(1, "CANARY", canary=True)
     await nodes.work()

@@ -44,7 +44,7 @@ class Rig:
     async def verdict_after(self, days: float = 0) -> str:
         self.clock.advance(days * DAY_SECONDS)
         await self.watch.work()
-        return self.watch.standing().verdict
+        return self.watch.latest().verdict
 
     async def control(self, event: Any, **_: Any) -> Any:
         if self.refusal:

@@ -57,7 +57,7 @@ async def test_ignore_ends_by_itself_and_a_bad_file_ignores_nothing(tmp_path: Pa
     assert [await rig.verdict_after(days) for days in (0, 1, 1)] == ["tolerated", "tolerated", "vulnerable"]
     file.write_text("[[ignore")
     assert await rig.verdict_after() == "vulnerable"
-    assert "is not TOML" in rig.watch.standing().doubts[0]
+    assert "is not TOML" in rig.watch.latest().doubts[0]
 
 
 async def test_clean_scan_becomes_unknown_when_the_worker_stops(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ async def test_clean_scan_becomes_unknown_when_the_worker_stops(tmp_path: Path) 
     rig.plan.kept_at.write_text("damaged")
     assert await rig.verdict_after() == "clean"
     rig.clock.advance(9 * DAY_SECONDS)
-    assert rig.watch.standing().verdict == "unknown"
+    assert rig.watch.latest().verdict == "unknown"
 
 
 async def test_finding_is_shown_without_a_quorum_and_recorded_later(tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ async def test_finding_is_shown_without_a_quorum_and_recorded_later(tmp_path: Pa
     rig.refusal = Unavailable("raft.no_quorum", "no quorum")
     with pytest.raises(Unavailable):
         await rig.watch.work()
-    assert rig.watch.standing().verdict == "vulnerable"
+    assert rig.watch.latest().verdict == "vulnerable"
     rig.refusal = None
     await rig.watch.work()
     assert rig.events == ["advisories.found"]
@@ -102,7 +102,7 @@ async def test_older_database_clears_no_finding_and_is_never_clean(tmp_path: Pat
         assert await rig.verdict_after() == "vulnerable"
     rig.version = "2"
     assert await rig.verdict_after() == "unknown"
-    assert "is older than" in rig.watch.standing().doubts[0]
+    assert "is older than" in rig.watch.latest().doubts[0]
     rig.publish(FLAW)
     assert await rig.verdict_after() == "clean"
 
@@ -120,5 +120,5 @@ async def test_clean_node_tells_others_what_was_not_checked(tmp_path: Path, monk
     rig = Rig(tmp_path, ManualClock())
     rig.publish()
     assert await rig.verdict_after() == "clean"
-    (told,) = scans_of(scans_message([rig.watch.standing()]))
+    (told,) = scans_of(scans_message([rig.watch.latest()]))
     assert "inside kit were not checked" in told.notes[0]

@@ -55,12 +55,12 @@ class Backlog:
             self.count += batch.count
             self._size += batch.size
 
-    def add(self, act: bytes) -> Batch | None:
+    def add(self, event: bytes) -> Batch | None:
         """Returns the batch that took the act, or None if there is no room."""
         if self._size >= self._bytes_max or self._held >= HELD_BYTES_MAX:
             return None
         batch = self._open(for_losses=False)
-        self._append(batch, act)
+        self._append(batch, event)
         batch.closed = batch.size >= BATCH_BYTES
         return batch
 
@@ -92,14 +92,14 @@ class Backlog:
         self.batches.append(Batch(stream=self._stream, number=self._number, since_ms=self._clock.unix_ms()))
         return self.batches[-1]
 
-    def _append(self, batch: Batch, act: bytes) -> None:
-        batch.acts.append(act)
+    def _append(self, batch: Batch, event: bytes) -> None:
+        batch.acts.append(event)
         batch.saved = False
         batch.count += 1
-        batch.size += len(act)
+        batch.size += len(event)
         self.count += 1
-        self._size += len(act)
-        self._held += len(act)
+        self._size += len(event)
+        self._held += len(event)
 
     def _take_out(self, batch: Batch) -> None:
         self.count -= batch.count

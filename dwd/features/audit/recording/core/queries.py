@@ -54,11 +54,11 @@ class Query:
     target_prefix: str = ""
     newest_first: bool = False
 
-    def selects(self, act: AuditEvent) -> bool:
-        if act.at_ms < self.since_ms or 0 < self.until_ms <= act.at_ms:
+    def selects(self, event: AuditEvent) -> bool:
+        if event.at_ms < self.since_ms or 0 < self.until_ms <= event.at_ms:
             return False
-        same = all(getattr(self, name) in ("", getattr(act, name)) for name in MATCHED)
-        return same and act.target.startswith(self.target_prefix)
+        same = all(getattr(self, name) in ("", getattr(event, name)) for name in MATCHED)
+        return same and event.target.startswith(self.target_prefix)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,21 +49,21 @@ class RefusalCounts:
         nameless = (brief and is_anonymous(request)) or (crowded and source not in self._sources)
         if nameless:
             source = (request.door, "", "", request.code)
-        tally = self._sources.get(source) or self._sources.setdefault(source, _SourceCounts())
+        counts = self._sources.get(source) or self._sources.setdefault(source, _SourceCounts())
         has_room = self._singles < SINGLES_MAX and self._bytes_left >= self._bytes_max / 2
-        if has_room and tally.singles < SINGLES_PER_SOURCE and not (nameless or brief):
-            tally.singles += 1
+        if has_room and counts.singles < SINGLES_PER_SOURCE and not (nameless or brief):
+            counts.singles += 1
             self._singles += 1
             return self._charged(event_of(request, outcome_of(request), at_ms))
-        tally.counted, tally.last_ms = tally.counted + 1, at_ms
-        if (common := tally.common) is None:
-            act = event_of(request, outcome_of(request), at_ms)
-            act = replace(act, user="", address="", bucket="", target="") if nameless else act
-            tally.common = self._charged(replace(act, request_id="", purpose="", before="", after="", detail=""))
+        counts.counted, counts.last_ms = counts.counted + 1, at_ms
+        if (common := counts.common) is None:
+            event = event_of(request, outcome_of(request), at_ms)
+            event = replace(event, user="", address="", bucket="", target="") if nameless else event
+            counts.common = self._charged(replace(event, request_id="", purpose="", before="", after="", detail=""))
             return None
         for name, text in zip(NAMES, names_of(request), strict=True):
             if (kept := getattr(common, name)) and kept != text:
-                tally.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
+                counts.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
         return None
 
     def close(self) -> list[AuditEvent]:
@@ -76,9 +76,9 @@ class RefusalCounts:
             if one.common is not None
         ]
 
-    def _charged(self, act: AuditEvent) -> AuditEvent:
-        self._bytes_left -= len(encode_event(act))
-        return act
+    def _charged(self, event: AuditEvent) -> AuditEvent:
+        self._bytes_left -= len(encode_event(event))
+        return event
 
 
 def is_anonymous(request: Request) -> bool:

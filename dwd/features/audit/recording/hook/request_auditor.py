@@ -52,8 +52,8 @@ class RequestAuditor:
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4
 
-    def __init__(self, trail: AuditLog, clock: Clock, refused: Callable[[], Limit] = lambda: Limit.NONE) -> None:
-        self._trail, self._clock, self._refused = trail, clock, refused
+    def __init__(self, audit: AuditLog, clock: Clock, refused: Callable[[], Limit] = lambda: Limit.NONE) -> None:
+        self._audit, self._clock, self._refused = audit, clock, refused
         self._while_full = Counter[str]()
         self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
         """They are separate, so that anonymous callers cannot displace the refusals of known callers."""
@@ -88,11 +88,11 @@ class RequestAuditor:
         if request.audit is Audit.STRICT:
             await self._demand(request, outcome_of(request))
             request.recorded = True
-        elif self._trail.available():
+        elif self._audit.available():
             request.recorded = True  # the log keeps an event that it could not confirm in time
             with suppress(DwError, TimeoutError):
                 async with asyncio.timeout(RECORD_WAIT_SECONDS):
-                    await self._trail.record(event_of(request, outcome_of(request), self._clock.unix_ms()))
+                    await self._audit.record(event_of(request, outcome_of(request), self._clock.unix_ms()))
 
     def observe(self, request: Request) -> None:
         if request.who and request.door not in _WITH_SESSIONS:
@@ -105,7 +105,7 @@ class RequestAuditor:
         if _is_coalesced(request):
             self._note_refusal(request)
         elif not request.recorded:
-            self._trail.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
+            self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
@@ -120,16 +120,16 @@ class RequestAuditor:
         self._refusals_since = self._clock.monotonic()
         self._in_vain.clear()
         self._while_full.clear()
-        for act in (*self._known.close(), *self._strangers.close()):
-            self._trail.note(act)
+        for event in (*self._known.close(), *self._strangers.close()):
+            self._audit.note(event)
 
     def _is_limited(self, request: Request) -> bool:
         return self._refused() >= (Limit.ANONYMOUS if is_anonymous(request) else Limit.EVERYBODY)
 
     async def _demand(self, request: Request, outcome: Outcome) -> None:
         with suppress(Unavailable):
-            if self._trail.available():
-                return await self._trail.record(event_of(request, outcome, self._clock.unix_ms()))
+            if self._audit.available():
+                return await self._audit.record(event_of(request, outcome, self._clock.unix_ms()))
         request.refused = True
         if not request.canary:
             _FAILED_CLOSED.add(1, door=request.door.value)
@@ -143,17 +143,17 @@ class RequestAuditor:
         if len(self._uses) >= KEY_USES_MAX:
             self._uses.clear()
         self._uses.add(use)
-        act = event_of(request.next(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
-        self._trail.note(replace(act, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
+        event = event_of(request.next(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
+        self._audit.note(replace(event, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
 
     def _note_refusal(self, request: Request) -> None:
         if request.begun:
             self._in_vain[request.who] += 1
-            self._trail.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
+            self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
             return
         counts = self._known if request.who else self._strangers
-        if act := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
-            self._trail.note(act)
+        if event := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
+            self._audit.note(event)
 
 
 def _is_coalesced(request: Request) -> bool:

@@ -62,6 +62,6 @@ def file_stem(root: Root) -> str:
     return f"{numbered(root.number)}-{root.digest.hex()}"
 
 
-def trail_name(name: str, restarts: int) -> str:
+def log_name(name: str, restarts: int) -> str:
     """Returns the name under which an anchor keeps roots. Each restart begins with root 1 again, so it has its own."""
     return f"{name}.{restarts}" if restarts else name

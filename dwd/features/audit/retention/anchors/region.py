@@ -15,7 +15,7 @@ from dwd.base.formats.audit.roots import Root
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
 from dwd.features.audit.recording.ports import AuditReader
-from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, trail_name
+from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, log_name
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
@@ -78,7 +78,7 @@ def hold_roots_of_others(links: Links, meta: MetaClient, clock: Clock) -> None:
     records = Records("audit.foreign_root", AnchoredRoot, meta=meta, clock=clock)
 
     async def answer(asker: Region, request: AnchorRoots) -> AnchoredRoot:
-        name = trail_name(asker.cluster, request.restarts)
+        name = log_name(asker.cluster, request.restarts)
         if request.roots:
             offered = [from_json(Root, one) for one in request.roots[:ROOTS_A_REQUEST]]
             return await records.update(name, lambda held: _extended(held or AnchoredRoot(), offered))

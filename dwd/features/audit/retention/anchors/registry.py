@@ -25,39 +25,19 @@ from dwd.base.errors import (
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import stamp_ms
 from dwd.base.units import KIB
-from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import form, length
 from dwd.features.audit.recording.bootstrap import Restart
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, Anchor, AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.remote import RemoteAnchor
-from dwd.features.audit.retention.settings import YEARS_MIN
+from dwd.features.audit.retention.settings import ANCHOR_NAME, YEARS_MIN
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Kept, Records
-from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
 ANCHORS_MAX = 8
 PLACE_CHARACTERS_MAX = 512
 AUTHORITY_BYTES_MAX = 16 * KIB
-
-BEHIND = gauge(
-    "dwd.audit.anchor.behind",
-    "Age of the oldest signed root that an anchor lacks",
-    "s",
-    labels=("anchor",),
-    needed_by=Audience.AUDITORS,
-)
-_NAME = declare(
-    TextField(
-        name="audit.anchor",
-        about="The name of an anchor of the audit trail.",
-        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, the first a letter", r"[a-z][a-z0-9-]*")),
-        refusal=Refusal(code="audit.anchor_name"),
-    )
-)
 
 
 class Anchors:
@@ -83,15 +63,15 @@ class Anchors:
 
     async def rows(self) -> list[Kept[AnchorRow]]:
         """Returns the current anchors from the control group."""
-        return [self._of_this_trail(kept) async for kept in self._records.each()]
+        return [self._of_this_log(kept) async for kept in self._records.each()]
 
     def known(self) -> tuple[Kept[AnchorRow], ...]:
         """Returns the anchors from the local copy of the control state."""
-        return tuple(map(self._of_this_trail, self._records.known(self._view)))
+        return tuple(map(self._of_this_log, self._records.known(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
         """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
-        _NAME.check(name)
+        ANCHOR_NAME.check(name)
         if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
             raise InvalidArgument("audit.anchor_place", "the place or the certificates of the anchor are too long")
         names = [kept.name for kept in await self.rows()]
@@ -109,7 +89,7 @@ class Anchors:
 
     async def remove(self, name: str) -> None:
         """Removes the anchor, but not the roots that it stores. Raises NotFound."""
-        _NAME.check(name)
+        ANCHOR_NAME.check(name)
         if not await self._records.remove(name):
             raise NotFound("audit.no_such_anchor", f"there is no anchor {name}", hint="see `dwctl audit status`")
 
@@ -124,7 +104,7 @@ class Anchors:
             raise Corrupt("audit.anchor_lost", f"it took root {kept.value.anchored}, and does not hold it any more")
 
     def behind(self) -> list[tuple[float, dict[str, str]]]:
-        """Returns the readings of BEHIND, from memory."""
+        """Returns the readings of ANCHOR_BEHIND, from memory."""
         now, waiting = self._clock.unix_ms(), self._waiting_since_ms if self._reader.leads() else {}
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
 
@@ -156,7 +136,7 @@ class Anchors:
             row = replace(row, error=f"{failure}: {error.message}")
         await self._save(kept, row)
 
-    def _of_this_trail(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
+    def _of_this_log(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
         """Returns the row for the current audit log. After a restart the anchor has none of its roots yet."""
         if (restarts := self._restart.count()) <= kept.value.restarts:
             return kept

@@ -15,7 +15,7 @@ from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import read_anchor
 from dwd.base.ids import ClusterId
 from dwd.base.units import years_seconds
-from dwd.features.audit.retention.anchors.ports import Position, file_stem, trail_name
+from dwd.features.audit.retention.anchors.ports import Position, file_stem, log_name
 from dwd.objects.bodies import GivenBody
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.transfer.remotes import Remotes
@@ -69,4 +69,4 @@ class RemoteAnchor:
             raise InvalidArgument("audit.anchor_place", "name a bucket too", hint="write REMOTE/BUCKET[/PREFIX]")
         return await self.remotes.bucket(
             remote, bucket
-        ), f"{prefix.strip('/')}/{trail_name(self.cluster, self.restarts)}/".lstrip("/")
+        ), f"{prefix.strip('/')}/{log_name(self.cluster, self.restarts)}/".lstrip("/")

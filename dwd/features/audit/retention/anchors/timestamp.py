@@ -33,7 +33,7 @@ class TimestampAnchor:
     url: str
     authority: bytes
     folder: str
-    vault: Archive
+    archive: Archive
 
     async def deposit(self, root: Root) -> None:
         _check_url(self.url)
@@ -41,14 +41,14 @@ class TimestampAnchor:
         request, nonce = await asyncio.to_thread(_request, root)
         answer = await self._post(request)
         await asyncio.to_thread(_require_stamp, answer, root.digest, trusted, nonce)
-        await self.vault.put((await self.vault.open()).value, self.folder + file_stem(root), "tsr", answer)
+        await self.archive.put((await self.archive.open()).value, self.folder + file_stem(root), "tsr", answer)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         trusted = _certificates(self.authority)
-        async with aclosing(self.vault.entries(self.folder)) as entries:
+        async with aclosing(self.archive.entries(self.folder)) as entries:
             async for entry in entries:
                 number, digest = read_anchor(entry.key)
-                await asyncio.to_thread(_require_stamp, await self.vault.read(entry), digest, trusted, None)
+                await asyncio.to_thread(_require_stamp, await self.archive.read(entry), digest, trusted, None)
                 yield number, digest
 
     async def _post(self, request: bytes) -> bytes:

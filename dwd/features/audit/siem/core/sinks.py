@@ -66,8 +66,8 @@ class Sink:
     changed_by: str = ""
     cursor: Cursor = Cursor()
 
-    def takes(self, act: AuditEvent) -> bool:
-        return not self.security_only or act.kind not in {Kind.READ, Kind.WRITE} or act.outcome is Outcome.REFUSED
+    def takes(self, event: AuditEvent) -> bool:
+        return not self.security_only or event.kind not in {Kind.READ, Kind.WRITE} or event.outcome is Outcome.REFUSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

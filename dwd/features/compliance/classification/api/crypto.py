@@ -13,15 +13,15 @@ from dwd.pb.admin.v1 import classes_pb2 as pb
 
 
 async def crypto_status(context: FeatureContext) -> pb.CryptoStanding:
-    told = {(one.section, one.key): one.value for one in context.settings()}
+    reported = {(one.section, one.key): one.value for one in context.settings()}
     ages = KeyAges(context.meta, context.clock, lambda: context.certificate().life)
-    standing = await asyncio.to_thread(_of_process)
-    standing.node, standing.fips_mode = told["node", "name"], told["crypto", "fips"] == "true"
-    standing.ages.extend(
+    check_status = await asyncio.to_thread(_of_process)
+    check_status.node, check_status.fips_mode = reported["node", "name"], reported["crypto", "fips"] == "true"
+    check_status.ages.extend(
         pb.KeyAge(kind=one.kind, name=one.name, days=max(0, one.days), days_max=AGE_DAYS_MAX[one.kind])
         for one in ages.oldest()
     )
-    return standing
+    return check_status
 
 
 def _of_process() -> pb.CryptoStanding:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.classification import Classification
@@ -29,21 +30,8 @@ def bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
             pb.ClassLabel(data_class=one.data_class, prefix=one.prefix, tag="=".join(one.tag or ()))
             for one in found.labels
         ],
-        retentions=[
-            pb.ClassRetention(data_class=one.data_class, seconds=one.seconds, everywhere=one.everywhere)
-            for one in found.retentions
-        ],
-        holds=[
-            pb.LegalHold(
-                name=one.name,
-                data_class=one.data_class,
-                everywhere=one.everywhere,
-                placed_by=one.placed_by,
-                placed_unix_ms=one.placed_unix_ms,
-                reason=one.reason,
-            )
-            for one in found.holds
-        ],
+        retentions=[pb.ClassRetention(**asdict(one)) for one in found.retentions],
+        holds=[pb.LegalHold(**asdict(one)) for one in found.holds],
     )
 
 
@@ -55,32 +43,23 @@ def class_changes(changes: Sequence[Change]) -> pb.ClassChanges:
 
 
 def class_proposal(one: Proposal) -> pb.ClassProposal:
-    return pb.ClassProposal(
-        name=one.name,
-        bucket=one.bucket,
-        prefix=one.prefix,
-        data_class=one.data_class,
-        detector=one.detector,
-        key=one.key,
-        seen_unix_ms=one.seen_unix_ms,
-        dismissed_by=one.dismissed_by,
-    )
+    return pb.ClassProposal(name=one.name, **asdict(one))
 
 
 def disposal_certificate(certificate: Certificate, *, whole: bool) -> pb.DisposalCertificate:
-    said = from_json(Statement, certificate.file)
+    statement = from_json(Statement, certificate.file)
     return pb.DisposalCertificate(
         job=certificate.job,
         issued_unix_ms=certificate.issued_unix_ms,
-        bucket=said.bucket,
-        prefix=said.prefix,
-        data_class=said.data_class,
-        versions=said.versions,
-        bytes=said.size,
-        complete=said.complete,
-        requested_by=said.requested_by,
-        reason=said.reason,
-        proven=said.proven if whole else (),
-        remains=said.remains if whole else (),
+        bucket=statement.bucket,
+        prefix=statement.prefix,
+        data_class=statement.data_class,
+        versions=statement.versions,
+        bytes=statement.size,
+        complete=statement.complete,
+        requested_by=statement.requested_by,
+        reason=statement.reason,
+        proven=statement.proven if whole else (),
+        remains=statement.remains if whole else (),
         file=certificate.text if whole else "",
     )

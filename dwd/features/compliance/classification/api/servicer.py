@@ -59,18 +59,20 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
 
     async def Classify(self, request: pb.ClassifyRequest, context: Context) -> pb.ClassChanges:
         changes = await self._classify(self._classifier(), request, context)
-        return await self._told(changes, request.reason, context, protects=not request.lower)
+        return await self._reported(changes, request.reason, context, protects=not request.lower)
 
     async def SetClassRetention(self, request: pb.SetClassRetentionRequest, context: Context) -> pb.ClassChanges:
         changes = await self._retain(self._classifier(), request)
-        return await self._told(changes, request.reason, context, protects=not request.shorten)
+        return await self._reported(changes, request.reason, context, protects=not request.shorten)
 
     async def PlaceLegalHold(self, request: pb.PlaceLegalHoldRequest, context: Context) -> pb.ClassChanges:
-        return await self._told(await self._place(self._classifier(), request, context), request.reason, context)
+        return await self._reported(await self._place(self._classifier(), request, context), request.reason, context)
 
     async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
         check_reason(request.reason)
-        return await self._told(await self._classifier().release(request.name), request.reason, context, protects=False)
+        return await self._reported(
+            await self._classifier().release(request.name), request.reason, context, protects=False
+        )
 
     async def PlanClassChange(self, request: pb.PlanClassChangeRequest, context: Context) -> pb.ClassChanges:
         classifier = Classifier(self._context.regions.objects, preview=True)
@@ -99,7 +101,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         at = Selector(prefix=proposal.prefix)
         changes = await self._classifier().label(proposal.bucket, at, proposal.data_class, lower=False)
         await proposals.close(proposal)
-        return await self._told(changes, f"proposal {proposal.name}", context)
+        return await self._reported(changes, f"proposal {proposal.name}", context)
 
     async def ListDisposals(self, request: pb.ListDisposalsRequest, context: Context) -> pb.ListDisposalsReply:
         newest: list[pb.DisposalCertificate] = []
@@ -147,7 +149,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         )
         return await classifier.place(request.bucket, hold)
 
-    async def _told(
+    async def _reported(
         self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
     ) -> pb.ClassChanges:
         """Records an event for each bucket that changed."""

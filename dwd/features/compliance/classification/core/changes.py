@@ -144,11 +144,11 @@ def check_retention(seconds: int) -> int:
 
 def differences(old: Classification, new: Classification) -> str:
     """Names what the new one has and the old one lacks."""
-    said = [one.words for one in new.labels if one not in old.labels]
-    said += [
+    given = [one.words for one in new.labels if one not in old.labels]
+    given += [
         f"retention of {one.data_class} for {format_period(one.seconds)}"
         for one in new.retentions
         if one not in old.retentions
     ]
-    said += [f"hold {one.name} on {one.data_class}" for one in new.holds if one not in old.holds]
-    return ", ".join(said)
+    given += [f"hold {one.name} on {one.data_class}" for one in new.holds if one not in old.holds]
+    return ", ".join(given)

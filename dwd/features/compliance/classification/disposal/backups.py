@@ -15,7 +15,7 @@ async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str
 
     No repository is left out: a policy may have had another scope, and another cluster may have written there.
     """
-    every, said = [(kept.name, kept.value) async for kept in policies(dr).each()], []
+    every, sentences = [(kept.name, kept.value) async for kept in policies(dr).each()], []
     async for repo in repos(dr).each():
         later = [kept.value async for kept in runs(dr, repo.name).each() if kept.value.cut >= since]
         if later:
@@ -26,8 +26,8 @@ async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str
             until = "in its archive of changes or in backups unknown here, until a prune removes them"
         keeping = [f"Policy {name} {_keeps(one.retention)}." for name, one in every if _saves(one, repo.name, place)]
         rules = " ".join(keeping) or "No policy sets an end to that."
-        said.append(f"Repository {repo.name} was not touched, and may hold the data {until}. {rules}")
-    return said
+        sentences.append(f"Repository {repo.name} was not touched, and may hold the data {until}. {rules}")
+    return sentences
 
 
 def _saves(policy: Policy, repo: str, place: Scope) -> bool:

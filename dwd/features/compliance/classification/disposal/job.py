@@ -59,7 +59,7 @@ class DisposalKind:
     purging: Purging
     topology: Topology
     signer: Signer
-    trail: AuditLog
+    audit: AuditLog
     backups: Callable[[Scope, Stamp], Awaitable[Sequence[str]]]
     name: str = KIND
 
@@ -233,7 +233,7 @@ class DisposalKind:
         await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
 
     async def _tell(self, job: RunningJob, statement: Statement, what: str) -> None:
-        self.trail.note(
+        self.audit.note(
             AuditEvent(
                 at_ms=self.objects.clock.unix_ms(),
                 kind=Kind.SYSTEM,

@@ -90,9 +90,9 @@ async def _missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so it refuses every request: name a certificate under [tls] in its settings"
-    if CheckId.UNIQUE_USER in checks and not parts.register.holders.known():
+    if CheckId.UNIQUE_USER in checks and not parts.access.holders.known():
         yield "no key is assigned to a person, so every key is refused: run `dwctl compliance key assign`"
-    if CheckId.PURPOSE in checks and not parts.register.grants.known(scope.bucket and f"{scope.bucket}/"):
+    if CheckId.PURPOSE in checks and not parts.access.grants.known(scope.bucket and f"{scope.bucket}/"):
         yield "nobody has a grant, so nobody reaches the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()
     if federation and (others := [one.name for one in federation.others() if not one.witness]):

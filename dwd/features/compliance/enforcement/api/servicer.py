@@ -34,7 +34,8 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     """One a node."""
 
     def __init__(self, context: FeatureContext) -> None:
-        self._context = context
+        self._context, compliance = context, compliance_context(context)
+        self._assessor, self._access, self._sessions = compliance.assessor, compliance.access, compliance.sessions
 
     async def PlanFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.FrameworkPlan:
         return await frameworks.plan(self._context, _scope(request))
@@ -42,10 +43,8 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
         scope = _scope(request)
         await frameworks.enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
-        await compliance_context(self._context).sessions.sign_in(
-            str(peer_of(context))
-        )  # one from an earlier time may be kept
-        return _status((await compliance_context(self._context).assessor.assess(scope, test=True)).standings)
+        await self._sessions.sign_in(str(peer_of(context)))  # one from an earlier time may be kept
+        return _status((await self._assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
         scope = _scope(request)
@@ -57,57 +56,54 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         found = {
             one: tuple(unassessed(check, one, NOBODY_LOOKED) for check in checks_of(one.framework)) for one in enabled
         }
-        found |= {
-            sheet.scope: sheet.current(now)
-            for sheet in await compliance_context(self._context).assessor.ledger.sheets()
-        }
+        found |= {status.scope: status.current(now) for status in await self._assessor.store.statuses()}
         return _status(one for scope in _chosen(found, request) for one in found[scope])
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         if not (scopes := _chosen(await self._enabled(), request)):
             hint = "`dwctl compliance enable` enables one"
             raise NotFound("compliance.not_enabled", "no framework that fits is enabled: nothing to test", hint=hint)
-        sheets = [await compliance_context(self._context).assessor.assess(scope, test=True) for scope in scopes]
-        return _status(one for sheet in sheets for one in sheet.standings)
+        statuses = [await self._assessor.assess(scope, test=True) for scope in scopes]
+        return _status(one for status in statuses for one in status.standings)
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
-        sessions, who = compliance_context(self._context).sessions, str(peer_of(context))
+        sessions, who = self._sessions, str(peer_of(context))
         await sessions.sign_in(who)
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
         purpose = _word(Purpose, request.purpose, "purpose") if request.purpose else None
-        register = compliance_context(self._context).register
-        return _holder(request.id, await register.assign(request.id, request.person, purpose, by=self._person(context)))
+        access = self._access
+        return _holder(request.id, await access.assign(request.id, request.person, purpose, by=self._person(context)))
 
     async def ListKeyHolders(self, request: pb.ListKeyHoldersRequest, context: Context) -> pb.ListKeyHoldersReply:
-        holders = compliance_context(self._context).register.holders
+        holders = self._access.holders
         return pb.ListKeyHoldersReply(keys=[_holder(name, one) async for name, one in holders.each()])
 
     async def AddGrant(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
-        wish = _wish(request, request.person, _word(Purpose, request.purpose, "purpose"), self._person(context))
-        return self._grant(await compliance_context(self._context).register.grant(wish, request.seconds))
+        spec = _spec(request, request.person, _word(Purpose, request.purpose, "purpose"), self._person(context))
+        return self._grant(await self._access.grant(spec, request.seconds))
 
     async def ListGrants(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(compliance_context(self._context).register.grants, bucket_filter(request.bucket))
+        return await self._listed(self._access.grants, bucket_filter(request.bucket))
 
     async def RevokeGrant(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await compliance_context(self._context).register.revoke(request.id))
+        return self._grant(await self._access.revoke(request.id))
 
     async def OpenBreakGlass(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         by = self._person(context)
-        wish = _wish(request, request.person or by, Purpose.EMERGENCY, by)
-        return self._grant(await compliance_context(self._context).register.break_glass(wish, request.seconds))
+        spec = _spec(request, request.person or by, Purpose.EMERGENCY, by)
+        return self._grant(await self._access.break_glass(spec, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(compliance_context(self._context).register.emergencies, bucket_filter(request.bucket))
+        return await self._listed(self._access.emergencies, bucket_filter(request.bucket))
 
     async def CloseBreakGlass(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await compliance_context(self._context).register.close(request.id))
+        return self._grant(await self._access.close(request.id))
 
     async def ReviewBreakGlass(self, request: pb.ReviewBreakGlassRequest, context: Context) -> pb.AccessGrant:
-        register, by = compliance_context(self._context).register, self._person(context)
-        return self._grant(await register.review(request.id, justified=request.justified, note=request.note, by=by))
+        access, by = self._access, self._person(context)
+        return self._grant(await access.review(request.id, justified=request.justified, note=request.note, by=by))
 
     async def _enabled(self) -> tuple[Scope, ...]:
         return Switches((await read_snapshot(self._context)).texts()).scopes
@@ -118,7 +114,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     def _person(self, context: Context) -> str:
         """A token stands for its holder, or else for its maker. So nobody reviews their own access through one."""
         peer = peer_of(context)
-        if holder := compliance_context(self._context).register.person(str(peer), peer.name):
+        if holder := self._access.person(str(peer), peer.name):
             return holder.person
         return person_behind(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
 
@@ -156,7 +152,7 @@ def _chosen(scopes: Iterable[Scope], request: pb.ComplianceStatusRequest) -> lis
     return sorted(found, key=lambda one: (one.framework, one.bucket))
 
 
-def _wish(request: pb.GrantRequest, person: str, purpose: Purpose, by: str) -> Grant:
+def _spec(request: pb.GrantRequest, person: str, purpose: Purpose, by: str) -> Grant:
     return Grant(
         bucket=request.bucket,
         person=person,

@@ -7,8 +7,9 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
-from dwd.base.formats.compliance import PURPOSE_HEADER, CheckFinding, CheckId, Scope, State
+from dwd.base.formats.compliance import PURPOSE_HEADER, CheckFinding, CheckId, Scope
 from dwd.features.compliance.enforcement.checks.buckets import sample_of
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.grants import EMERGENCY_SECONDS_MAX, REVIEW_MS, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.self_test_client import NAME, PREFIX, Persona, SelfTestClient, self_test_key
@@ -22,14 +23,14 @@ from dwd.objects.s3client.core.requests import Request
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AccessChecks:
-    """`rehearsal` has the monitor count the failures of one key apart from all others, and forget them afterwards."""
+    """`lockout_trial` counts the failures of one key apart from all others, and forgets them afterwards."""
 
     view: ControlView
     clock: Clock
     canary: SelfTestClient
-    register: GrantStore
+    access: GrantStore
     sessions: Sessions
-    rehearsal: Callable[[str], AbstractContextManager[object]]
+    lockout_trial: Callable[[str], AbstractContextManager[object]]
 
     async def anonymous(self, scope: Scope) -> str:
         answer = await self.canary.s3(Persona.STRANGER, await sample_of(self.view, scope), read(), plain=self._plain)
@@ -56,20 +57,18 @@ class AccessChecks:
 
     async def reviews(self, scope: Scope) -> CheckFinding | None:
         late = self.clock.unix_ms() - REVIEW_MS
-        async for _, one in self.register.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
+        async for _, one in self.access.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
             if one.review is None and one.is_over(late):
                 why = f"the emergency access {one.id} of {one.person} was not reviewed within 3 days"
-                return CheckFinding(
-                    state=State.VIOLATED, why=why, hint=f"run `dwctl compliance break-glass review {one.id}`"
-                )
+                return violation(why, f"run `dwctl compliance break-glass review {one.id}`")
         return None
 
     async def break_glass(self, _scope: Scope) -> str:
         """No bucket can have the name that it gives, so nothing would be opened even if it were not refused."""
-        wish = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
+        spec = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
         proof = ""
         for wrong in ({"reason": ""}, {"seconds": EMERGENCY_SECONDS_MAX + 1}):
-            answer = await self.canary.call("Compliance/OpenBreakGlass", wish | wrong, carry_out=True)
+            answer = await self.canary.call("Compliance/OpenBreakGlass", spec | wrong, carry_out=True)
             answer = replace(answer, admitted=answer.admitted or answer.code == "objects.no_such_bucket")
             proof = answer.require(CheckId.BREAK_GLASS, "emergency access without a reason, or for over 4 hours,")
         return proof
@@ -80,7 +79,7 @@ class AccessChecks:
 
     async def lockout(self, scope: Scope) -> str:
         bucket, limit = await sample_of(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
-        with self.canary.issued(Persona.GRANTED, bucket) as keys, self.rehearsal(keys.access_key):
+        with self.canary.issued(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
             for _ in range(limit):
                 await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._plain)
             answer = await self.canary.send(keys, bucket, read(), plain=self._plain)
@@ -89,7 +88,7 @@ class AccessChecks:
     @property
     def _plain(self) -> bool:
         """Some refusals come before that of plain HTTP, so they can be tried on a node without TLS too."""
-        return self.canary.s3_door is not None and self.canary.s3_door.pin is None
+        return self.canary.endpoint.pin is None
 
 
 def read() -> Request:

@@ -19,9 +19,10 @@ from dwd.features.audit.retention.settings import HOT_PERIOD, RETENTION_YEARS
 from dwd.features.compliance.enforcement.checks.access import read
 from dwd.features.compliance.enforcement.checks.buckets import sample_of
 from dwd.features.compliance.enforcement.core.baseline import differing
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import Answer, Persona, SelfTestClient, self_test_key
-from dwd.features.compliance.enforcement.settings import LOGOFF
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
+from dwd.features.compliance.settings import LOGOFF
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import AuditHook, Middleware
 from dwd.net.middleware.request import Request
@@ -36,13 +37,13 @@ class AuditChecks:
     clock: Clock
     canary: SelfTestClient
     middleware: Middleware
-    trail: AuditLog
+    audit: AuditLog
     reader: AuditReader
     watch: SettingsWatch
 
     async def recording(self, _scope: Scope) -> CheckFinding | None:
         """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
-        if self.trail.available():
+        if self.audit.available():
             return None
         return CheckFinding(
             state=State.NOT_ASSESSED, why="the audit trail records nothing now", hint="run `dwctl doctor`"
@@ -50,7 +51,7 @@ class AuditChecks:
 
     async def access(self, scope: Scope) -> str:
         bucket, began = await sample_of(self.view, scope), self.clock.unix_ms()
-        with self._trail_down_for_canaries():
+        with self._log_down_for_canaries():
             delete = await self.canary.s3(Persona.GRANTED, bucket, S3Request(method="DELETE", key=self_test_key()))
             _ = delete.require(CheckId.AUDIT_ACCESS, "a deletion that could not be recorded")
             unrecorded = await self.canary.s3(Persona.OWNER, bucket, read())
@@ -72,7 +73,7 @@ class AuditChecks:
 
     async def drift(self, _scope: Scope) -> CheckFinding | None:
         hint = "find out who did; then undo it, or set the value with its verb"
-        return CheckFinding(state=State.VIOLATED, why=found, hint=hint) if (found := self.watch.drift()) else None
+        return violation(found, hint) if (found := self.watch.drift()) else None
 
     async def changes(self, scope: Scope) -> str:
         expected, stored = self.watch.look()
@@ -85,7 +86,7 @@ class AuditChecks:
         return f"{proof}, and a value forged in a copy of the settings was found"
 
     @contextmanager
-    def _trail_down_for_canaries(self) -> Iterator[None]:
+    def _log_down_for_canaries(self) -> Iterator[None]:
         real = self.middleware.witness
         self.middleware.witness = real and _SelfTestHook(real, RequestAuditor(_DownAuditLog(), self.clock))
         try:
@@ -96,15 +97,15 @@ class AuditChecks:
 
 async def plan(canary: SelfTestClient, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
     """Validates a change of a setting exactly as a real change is validated."""
-    wish = {"name": setting.name, "value": value, "bucket": bucket}
-    return await canary.call("ClusterSettings/PlanSettings", {"wishes": [wish]}, carry_out=True)
+    spec = {"name": setting.name, "value": value, "bucket": bucket}
+    return await canary.call("ClusterSettings/PlanSettings", {"wishes": [spec]}, carry_out=True)
 
 
 class _DownAuditLog:
-    def note(self, act: AuditEvent | bytes) -> None:
+    def note(self, event: AuditEvent | bytes) -> None:
         """Keeps nothing."""
 
-    async def record(self, act: AuditEvent | bytes) -> None:  # noqa: ARG002 - nothing is recorded
+    async def record(self, event: AuditEvent | bytes) -> None:  # noqa: ARG002 - nothing is recorded
         raise Unavailable("audit.unavailable", "this trail has no quorum")
 
     def available(self) -> bool:
@@ -118,15 +119,15 @@ class _SelfTestHook:
         self._real, self._of_canaries = real, of_canaries
 
     async def begin(self, request: Request) -> None:
-        with self._witness(request) as witness:
-            await witness.begin(request)
+        with self._hook(request) as hook:
+            await hook.begin(request)
 
     async def conclude(self, request: Request) -> None:
-        with self._witness(request) as witness:
-            await witness.conclude(request)
+        with self._hook(request) as hook:
+            await hook.conclude(request)
 
     @contextmanager
-    def _witness(self, request: Request) -> Iterator[AuditHook]:
+    def _hook(self, request: Request) -> Iterator[AuditHook]:
         if not request.canary:
             yield self._real
             return

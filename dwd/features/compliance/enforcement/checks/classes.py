@@ -21,6 +21,7 @@ from dwd.features.compliance.classification.disposal.arguments import read_dispo
 from dwd.features.compliance.classification.disposal.job import require_no_hold
 from dwd.features.compliance.classification.write_screen import CARD_NUMBER, UNCLASSIFIED, require_class, write_rules_of
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import self_test_key
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.rows import ObjectRow
@@ -60,10 +61,10 @@ class ClassChecks:
             keeps = self.view.classification(row.name).keeps
             if keeps and not row.object_lock:
                 why = f"the classes of {row.name} keep data, but the bucket has no object lock"
-                return CheckFinding(state=State.VIOLATED, why=why, hint="set the retention or the hold again")
+                return violation(why, "set the retention or the hold again")
             if keeps and (key := self.view.named_key(row.at_rest.named_key)) and key.standing is Standing.DISABLED:
                 why = f"the classes of {row.name} keep data that cannot be read, because the key {key.name} is disabled"
-                return CheckFinding(state=State.VIOLATED, why=why, hint=f"run `dwctl keyring enable {key.name}`")
+                return violation(why, f"run `dwctl keyring enable {key.name}`")
             found |= keeps
         why = "no class has a retention or a hold"
         return (
@@ -85,10 +86,10 @@ class ClassChecks:
         bucket = await sample_of(self.view, scope)
         with refusal("a disposal without a reason", "classification.reason"):
             read_disposal({"bucket": bucket})
-        wish = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
+        spec = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
         held = replace(self.view.classification(bucket), holds=(Hold(name="canary", data_class=DataClass.PHI),))
         with refusal("the disposal of a class that is on hold", "disposal.held"):
-            require_no_hold(wish, held)
+            require_no_hold(spec, held)
         return "the job's guards refused a disposal without a reason, and one of a class under a canary's hold"
 
     async def outside_pci(self, scope: Scope) -> CheckFinding | None:
@@ -106,13 +107,13 @@ class ClassChecks:
 
     async def masking(self, _: Scope) -> str:
         number = _card_number()
-        act = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
-        told = {
+        event = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
+        reported = {
             "a line of the log": rendered("canary", key=number),
             "an error": str(InvalidArgument("compliance.canary", number)),
-            "a record of the trail": encode_event(act).decode(errors="replace"),
+            "a record of the trail": encode_event(event).decode(errors="replace"),
         }
-        for where, text in told.items():
+        for where, text in reported.items():
             if number in text:
                 raise NotRefused("compliance.not_refused", f"{where} kept a card number", hint="report this as a bug")
         return "a card number was masked in a line of the log, an error and a record of the trail"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
-from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
+from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
 from dwd.base.ids import stamp_ms
 from dwd.base.slo.objectives import Indicator
 from dwd.base.units import DAY_MS
@@ -14,6 +14,7 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.entries import Depth, Outcome, verify_results
 from dwd.features.backup.context import DrContext
 from dwd.features.compliance.enforcement.checks.audit_log import plan
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.switches import place_of
 from dwd.features.compliance.enforcement.safeguards import Safeguards
 from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
@@ -38,7 +39,7 @@ class ContinuityChecks:
         """One policy that is in order is enough."""
         found = [self._lacking(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
         if not found:
-            return _violated(f"no policy backs {place_of(scope)} up", "set one: `dwctl backup policy set`")
+            return violation(f"no policy backs {place_of(scope)} up", "set one: `dwctl backup policy set`")
         return found[0] if all(found) else None
 
     async def backups(self, scope: Scope) -> str:
@@ -50,13 +51,13 @@ class ContinuityChecks:
     async def drilled(self, _scope: Scope) -> CheckFinding | None:
         scheduled, last = self.safeguards.drills(), Archive(self.dr).verdicts()
         if not scheduled:
-            return _violated("no drill has a schedule", "give one a schedule: `dwctl drill schedule`")
+            return violation("no drill has a schedule", "give one a schedule: `dwctl drill schedule`")
         for name in scheduled:
             hint = f"run `dwctl drill run {name}`"
             if name not in last or self._is_older(last[name].began_unix_ms, DRILL_DAYS_MAX):
-                return _violated(f"the drill {name} has not run within a year", hint)
+                return violation(f"the drill {name} has not run within a year", hint)
             if last[name].result is not Result.PASSED:
-                return _violated(f"the drill {name} did not pass", f"mend what its report names, then {hint}")
+                return violation(f"the drill {name} did not pass", f"mend what its report names, then {hint}")
         return None
 
     async def drills(self, _scope: Scope) -> str:
@@ -69,7 +70,7 @@ class ContinuityChecks:
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
             if concerned and objective.indicator is Indicator.AVAILABILITY and (one.budget_left or 0) < 0:
                 why = f"the objective {objective.name} was missed over the last 30 days"
-                return _violated(why, f"see `dwctl slo explain {objective.name}`")
+                return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
 
     async def availability(self, _scope: Scope) -> str:
@@ -82,14 +83,14 @@ class ContinuityChecks:
             (kept.value.last for kept in policy_cursors(self.dr).known(view, policy) if kept.name == policy), None
         )
         if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
-            return _violated(f"the policy {policy} has no backup of the last month", f"run `dwctl backup run {policy}`")
-        said = {kept.name: kept.value for kept in verify_results(self.dr, repo).known(view) if kept.name in set(Depth)}
+            return violation(f"the policy {policy} has no backup of the last month", f"run `dwctl backup run {policy}`")
+        given = {kept.name: kept.value for kept in verify_results(self.dr, repo).known(view) if kept.name in set(Depth)}
         hint = f"run `dwctl backup verify {repo} --depth content`"
-        if any(one.outcome is not Outcome.SUCCESSFUL for one in said.values()):
-            return _violated(f"the verification of the repository {repo} did not succeed", hint)
-        read_ms = max((one.ended_unix_ms for depth, one in said.items() if depth != Depth.CATALOGUE), default=0)
+        if any(one.outcome is not Outcome.SUCCESSFUL for one in given.values()):
+            return violation(f"the verification of the repository {repo} did not succeed", hint)
+        read_ms = max((one.ended_unix_ms for depth, one in given.items() if depth != Depth.CATALOGUE), default=0)
         if self._is_older(read_ms, BACKUP_DAYS_MAX):
-            return _violated(f"the content of the repository {repo} was not verified in the last month", hint)
+            return violation(f"the content of the repository {repo} was not verified in the last month", hint)
         return None
 
     def _is_older(self, unix_ms: int, days: int) -> bool:
@@ -100,7 +101,3 @@ def _first(names: list[str]) -> str:
     if not names:
         raise Unavailable("compliance.came_between", "what was to be tried has just been removed")
     return names[0]
-
-
-def _violated(why: str, hint: str) -> CheckFinding:
-    return CheckFinding(state=State.VIOLATED, why=why, hint=hint)

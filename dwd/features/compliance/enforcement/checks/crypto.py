@@ -11,10 +11,11 @@ from tempfile import TemporaryDirectory
 from dwd.base.clock import Clock
 from dwd.base.crypto_policy import AGE_DAYS_MAX, TLS_SUITES
 from dwd.base.errors import Unavailable
-from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope, State
+from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope
 from dwd.base.ids import ClusterId, NodeId, Stamp
 from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, RENEWALS, Age, KeyAges
 from dwd.features.compliance.enforcement.checks.classes import refusal
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import NAME
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.net.http.tls import server_context, shakes_hands
@@ -23,10 +24,8 @@ from dwd.net.pki.authority import create_authority
 from dwd.net.pki.credentials import request_certificate
 
 _WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
-_WEAK_SIGNATURES = CheckFinding(
-    state=State.VIOLATED,
-    why="a node takes Signature Version 2, which rests on SHA-1",
-    hint="remove s3.signature_v2 = true from every node",
+_WEAK_SIGNATURES = violation(
+    "a node takes Signature Version 2, which rests on SHA-1", "remove s3.signature_v2 = true from every node"
 )
 
 
@@ -40,13 +39,6 @@ class CryptoChecks:
     signature_v2: bool
     elsewhere: Callable[[CheckId], CheckFinding | None]
     """Returns what another node has reported of itself."""
-
-    def own_violations(self) -> dict[str, CheckFinding]:
-        """Returns, by check, what only this node can see."""
-        found: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if self.signature_v2 else {}
-        if (age := self.ages.of_certificate()).too_old:
-            found[CheckId.KEY_AGE] = _too_old(age)
-        return found
 
     async def weak_signatures(self, _: Scope) -> CheckFinding | None:
         return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)
@@ -89,6 +81,14 @@ class CryptoChecks:
         return "a TLS context like the listeners' refused a suite with CBC, and all algorithms passed their tests"
 
 
+def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFinding]:
+    """Returns, by check, what only this node can see."""
+    found: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if signature_v2 else {}
+    if (age := ages.of_certificate()).too_old:
+        found[CheckId.KEY_AGE] = _too_old(age)
+    return found
+
+
 def _too_old(age: Age) -> CheckFinding:
     why = f"the {age.kind} {age.name} is beyond the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
-    return CheckFinding(state=State.VIOLATED, why=why, hint=RENEWALS[age.kind])
+    return violation(why, RENEWALS[age.kind])

@@ -11,6 +11,7 @@ from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.checks.access import read
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
 from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.safeguards import OUTLETS, how_to_encrypt
 from dwd.features.compliance.enforcement.self_test_client import NAME, Persona, SelfTestClient, self_test_key
 from dwd.meta.core.control.rows import Encryption
@@ -38,7 +39,7 @@ class DataChecks:
     async def unencrypted(self, scope: Scope) -> CheckFinding | None:
         async for row in buckets_of(self.view, scope):
             if row.at_rest.encryption is Encryption.OFF:
-                return _violated(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
+                return violation(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
         return await PlaintextSearch(self.objects).probe(scope)
 
     async def encryption(self, scope: Scope) -> str:
@@ -52,7 +53,7 @@ class DataChecks:
         unknown = None
         async for row in buckets_of(self.view, scope):
             if job := outward.get(row.name):
-                return _violated(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
+                return violation(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
             for finding in self._open_doors(row.name):
                 return finding
             unknown = unknown or self._other_regions(row.name)
@@ -84,12 +85,12 @@ class DataChecks:
     def _open_doors(self, bucket: str) -> Iterator[CheckFinding]:
         documents = self.view.documents(bucket)
         if stored_block(documents) != ALL_BLOCKED:
-            yield _violated(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")
+            yield violation(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")
         for kind, operation in OUTLETS.items():
             if documents.get(kind):
-                yield _violated(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
+                yield violation(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
         if self.view.replication(bucket).hook:
-            yield _violated(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
+            yield violation(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
     def _other_regions(self, bucket: str) -> CheckFinding | None:
         """Encryption travels with a bucket, and the links have TLS. Each region has its own holders and grants."""
@@ -99,7 +100,3 @@ class DataChecks:
             return None
         why = f"{bucket} is also served in {first_few(others)}, and this region cannot see what is enforced there"
         return CheckFinding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")
-
-
-def _violated(why: str, hint: str) -> CheckFinding:
-    return CheckFinding(state=State.VIOLATED, why=why, hint=hint)

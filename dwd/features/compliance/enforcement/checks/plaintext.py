@@ -14,6 +14,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted, format_time
 from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of
+from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.plaintext import Search
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
@@ -43,7 +44,7 @@ class PlaintextSearch:
             return None
         search = await self._advance(scope, begin=False)
         if search.found:
-            return CheckFinding(state=State.VIOLATED, why=_found(search), hint=_STORE_AGAIN)
+            return violation(_found(search), _STORE_AGAIN)
         return None if search.clean_ms else CheckFinding(state=State.NOT_ASSESSED, why=_UNFINISHED, hint=_WAIT)
 
     async def prove(self, scope: Scope) -> str:

@@ -1,80 +1,112 @@
-"""Pairs each self-test of this package with its probe."""
+"""Builds the checks of one node, each from its self-test and its probe."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 from dwd.base.formats.compliance import Check, CheckFinding, CheckId, Scope
+from dwd.features.audit.recording.context import AuditContext
+from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.checks.access import AccessChecks
 from dwd.features.compliance.enforcement.checks.audit_log import AuditChecks
 from dwd.features.compliance.enforcement.checks.classes import ClassChecks
 from dwd.features.compliance.enforcement.checks.continuity import ContinuityChecks
 from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks
 from dwd.features.compliance.enforcement.checks.data import DataChecks
+from dwd.features.compliance.enforcement.safeguards import Safeguards
+from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
+from dwd.features.compliance.enforcement.sessions import Sessions
+from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
+from dwd.features.compliance.reports.incidents import Incidents
+from dwd.features.compliance.reports.wiring import grant_store, review_watch
+from dwd.features.compliance.usage import always_accepts_v2, key_ages
+from dwd.features.context import FeatureContext
+from dwd.features.intrusion.wiring import intrusion_worker
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
-    """Implements `Check`. One without a probe rests on its enforcer alone."""
+class SampledCheck:
+    """Implements `Check`. Its proof names the node, so that no report claims more.
 
-    attempt: Callable[[Scope], Awaitable[str]]
-    look: Callable[[Scope], Awaitable[CheckFinding | None]] | None = None
+    A check without a probe rests on its enforcer alone.
+    """
 
-    async def probe(self, scope: Scope) -> CheckFinding | None:
-        return await self.look(scope) if self.look else None
-
-    async def self_test(self, scope: Scope) -> str:
-        return await self.attempt(scope)
-
-
-@dataclass(frozen=True, slots=True)
-class Sampled:
-    """Implements `Check`. Its proof says where it was tried, so that no report claims more."""
-
-    check: Check
     node: str
+    run_self_test: Callable[[Scope], Awaitable[str]]
+    run_probe: Callable[[Scope], Awaitable[CheckFinding | None]] | None = None
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
-        return await self.check.probe(scope)
+        return await self.run_probe(scope) if self.run_probe else None
 
     async def self_test(self, scope: Scope) -> str:
         where = f"node {self.node}" if scope.bucket else f"node {self.node} and at most one bucket"
-        return f"{await self.check.self_test(scope)} (the refusal was sampled on {where})"
+        return f"{await self.run_self_test(scope)} (the refusal was sampled on {where})"
 
 
-def own_checks(
-    access: AccessChecks, data: DataChecks, trail: AuditChecks, continuity: ContinuityChecks
+def all_checks(
+    context: FeatureContext, canary: SelfTestClient, sessions: Sessions, safeguards: Safeguards, watch: SettingsWatch
 ) -> dict[CheckId, Check]:
+    view, clock, objects, log = context.meta.view, context.clock, context.regions.objects, context.get(AuditContext)
+    access = AccessChecks(
+        view=view,
+        clock=clock,
+        canary=canary,
+        access=grant_store(context),
+        sessions=sessions,
+        lockout_trial=intrusion_worker(context).lockout_trial,
+    )
+    audit = AuditChecks(
+        view=view,
+        clock=clock,
+        canary=canary,
+        middleware=context.middleware,
+        audit=log.recorder,
+        reader=log.reader,
+        watch=watch,
+    )
+    crypto = _crypto_checks(context, watch)
+    continuity = ContinuityChecks(dr=dr_context(context), clock=clock, canary=canary, safeguards=safeguards)
+    data, classes = DataChecks(view=view, objects=objects, canary=canary), ClassChecks(view=view, objects=objects)
+    reviews, incidents = review_watch(context), Incidents(context.meta, clock)
+    check = partial(SampledCheck, context.node_name)
     return {
-        CheckId.ANONYMOUS: Pair(access.anonymous),
-        CheckId.UNIQUE_USER: Pair(access.unique_user),
-        CheckId.LEAST_PRIVILEGE: Pair(access.least_privilege),
-        CheckId.PURPOSE: Pair(access.purpose),
-        CheckId.MINIMUM_NECESSARY: Pair(access.minimum_necessary),
-        CheckId.BREAK_GLASS: Pair(access.break_glass, access.reviews),
-        CheckId.LOGOFF: Pair(access.logoff),
-        CheckId.LOCKOUT: Pair(access.lockout),
-        CheckId.TLS: Pair(data.tls),
-        CheckId.ENCRYPTION: Pair(data.encryption, data.unencrypted),
-        CheckId.EGRESS: Pair(data.egress, data.outlets),
-        CheckId.VALIDATION: Pair(data.validation),
-        CheckId.AUDIT_ACCESS: Pair(trail.access, trail.recording),
-        CheckId.AUDIT_RETENTION: Pair(trail.retention),
-        CheckId.CHANGES: Pair(trail.changes, trail.drift),
-        CheckId.BACKUPS: Pair(continuity.backups, continuity.backed_up),
-        CheckId.DRILLS: Pair(continuity.drills, continuity.drilled),
-        CheckId.AVAILABILITY: Pair(continuity.availability, continuity.available),
+        CheckId.ACCESS_REVIEW: check(reviews.self_test, reviews.probe),
+        CheckId.INCIDENTS: check(incidents.self_test, incidents.probe),
+        CheckId.ANONYMOUS: check(access.anonymous),
+        CheckId.UNIQUE_USER: check(access.unique_user),
+        CheckId.LEAST_PRIVILEGE: check(access.least_privilege),
+        CheckId.PURPOSE: check(access.purpose),
+        CheckId.MINIMUM_NECESSARY: check(access.minimum_necessary),
+        CheckId.BREAK_GLASS: check(access.break_glass, access.reviews),
+        CheckId.LOGOFF: check(access.logoff),
+        CheckId.LOCKOUT: check(access.lockout),
+        CheckId.TLS: check(data.tls),
+        CheckId.ENCRYPTION: check(data.encryption, data.unencrypted),
+        CheckId.EGRESS: check(data.egress, data.outlets),
+        CheckId.VALIDATION: check(data.validation),
+        CheckId.AUDIT_ACCESS: check(audit.access, audit.recording),
+        CheckId.AUDIT_RETENTION: check(audit.retention),
+        CheckId.CHANGES: check(audit.changes, audit.drift),
+        CheckId.BACKUPS: check(continuity.backups, continuity.backed_up),
+        CheckId.DRILLS: check(continuity.drills, continuity.drilled),
+        CheckId.AVAILABILITY: check(continuity.availability, continuity.available),
+        CheckId.CLASSIFICATION: check(classes.classification),
+        CheckId.RETENTION: check(classes.retention, classes.keeping),
+        CheckId.DISPOSAL: check(classes.disposal),
+        CheckId.PAN_DETECTION: check(classes.card_numbers, classes.outside_pci),
+        CheckId.PAN_MASKING: check(classes.masking),
+        CheckId.ALGORITHMS: check(crypto.algorithms, crypto.weak_signatures),
+        CheckId.KEY_AGE: check(crypto.key_age, crypto.old_keys),
     }
 
 
-def class_checks(classes: ClassChecks, crypto: CryptoChecks) -> dict[CheckId, Check]:
-    return {
-        CheckId.CLASSIFICATION: Pair(classes.classification),
-        CheckId.RETENTION: Pair(classes.retention, classes.keeping),
-        CheckId.DISPOSAL: Pair(classes.disposal),
-        CheckId.PAN_DETECTION: Pair(classes.card_numbers, classes.outside_pci),
-        CheckId.PAN_MASKING: Pair(classes.masking),
-        CheckId.ALGORITHMS: Pair(crypto.algorithms, crypto.weak_signatures),
-        CheckId.KEY_AGE: Pair(crypto.key_age, crypto.old_keys),
-    }
+def _crypto_checks(context: FeatureContext, watch: SettingsWatch) -> CryptoChecks:
+    return CryptoChecks(
+        ages=key_ages(context),
+        cluster=context.cluster,
+        clock=context.clock,
+        signature_v2=always_accepts_v2(context),
+        elsewhere=watch.violation_elsewhere,
+    )

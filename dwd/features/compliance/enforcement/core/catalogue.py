@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.formats.compliance import CheckFinding, CheckId, Framework, State
 
 _HIPAA, _PCI = frozenset({Framework.HIPAA}), frozenset({Framework.PCI})
 _SOC2, _ISO = frozenset({Framework.SOC2}), frozenset({Framework.ISO27001})
@@ -54,3 +54,7 @@ CHECKS = {
 
 def checks_of(framework: Framework) -> tuple[CheckId, ...]:
     return tuple(check for check, entry in CHECKS.items() if framework in entry.frameworks)
+
+
+def violation(why: str, hint: str) -> CheckFinding:
+    return CheckFinding(state=State.VIOLATED, why=why, hint=hint)

@@ -133,11 +133,11 @@ def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequen
             return one
         held.append(one)
     if covering:
-        said = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
+        given = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
         purposes = first_few(sorted({one.purpose.value for one in covering}))
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
-        raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {said}", hint=hint)
+        raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {given}", hint=hint)
     ask = f"an admin gives one: `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
     if held:
         have = first_few((f"{one.role} of {one.prefix or 'all keys'}" for one in held), 3)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol
 
 from dwd.base.formats.compliance import CheckId, Scope, State
 
@@ -41,18 +40,6 @@ class CheckStatus:
     hint: str = ""
     proof: str = ""
     tested_ms: int = 0
-
-
-class CheckHistory(Protocol):
-    """A scope without a bucket stands for wherever the framework is enabled, and gets the worst state of those."""
-
-    async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
-        """Returns every check of the framework. Where that is not enabled, each is not assessed."""
-        ...
-
-    async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
-        """Returns, for every check of the framework, spans that cover the period without holes, oldest first."""
-        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,13 +122,13 @@ def periods_of(
             spans.append(replace(shown, from_ms=began, to_ms=ended))
             began = ended
         if entry.gap or entry.marks:
-            holding[number] = _told(check, entry)
+            holding[number] = _reported(check, entry)
         else:
             holding.pop(number, None)
     return tuple(spans)
 
 
-def _told(check: CheckId, entry: Entry) -> StatePeriod:
+def _reported(check: CheckId, entry: Entry) -> StatePeriod:
     mark = next((one for one in entry.marks if one.check is check), None)
     if mark is None:
         return StatePeriod(from_ms=0, to_ms=0, state=State.NOT_ASSESSED, why=NOBODY_LOOKED, gap=True)

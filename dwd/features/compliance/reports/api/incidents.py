@@ -38,8 +38,8 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
         if alerts := await self._alerts(request.alerts):
-            told = visible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
-            title = title or told[:TITLE_CHARACTERS_MAX]
+            text = visible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
+            title = title or text[:TITLE_CHARACTERS_MAX]
             severity = severity or _SEVERITY_OF_ALERTS[max(one.severity for one in alerts).name]
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
         change = Change(note=request.note, severity=severity, owner=request.owner, about=_about(alerts))
@@ -64,12 +64,12 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
         return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_message, found), 100)), more=more)
 
     async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
-        incident, story = await self._incidents.show(request.id)
+        incident, timeline = await self._incidents.show(request.id)
         return pb.GetIncidentReply(
             incident=_message(incident),
-            about=story.about,
-            timeline=(pb.IncidentMoment(**asdict(one)) for one in story.timeline()),
-            more_events=story.more_events,
+            about=timeline.about,
+            timeline=(pb.IncidentMoment(**asdict(one)) for one in timeline.timeline()),
+            more_events=timeline.more_events,
         )
 
     async def _change(self, name: str, change: Change, context: Context) -> pb.IncidentInfo:

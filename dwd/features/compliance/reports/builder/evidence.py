@@ -30,7 +30,7 @@ async def package(
 
     `reporting` is held while a report is made, and not while the client takes it.
     """
-    reader, books = retention_context(context).history.reader, await asyncio.to_thread(library)
+    reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(library)
     heading = {
         "notice": NOTICE,
         "origin": asdict(origin),
@@ -38,7 +38,7 @@ async def package(
         "signer": (await reader.public_key()).hex(),
         "contents": {
             TRAIL: "The audit trail of the period.",
-            **{books.evidence[name].path: books.evidence[name].about for name in SOURCES},
+            **{catalogues.evidence[name].path: catalogues.evidence[name].about for name in SOURCES},
             "reports/": "The reports of the frameworks.",
         },
     }
@@ -51,7 +51,7 @@ async def package(
 async def _members(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
-    yield Member(name=TRAIL, content=partial(_trail, context, period))
+    yield Member(name=TRAIL, content=partial(_audit, context, period))
     for name, source in SOURCES.items():
         async for member in source(context, period, library().evidence[name].path):
             yield member
@@ -63,7 +63,7 @@ async def _members(
             yield member_of(f"reports/{framework}.{form}", content)
 
 
-async def _trail(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
+async def _audit(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
     query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
     async with aclosing(export(retention_context(context).history, query)) as pieces:
         async for piece in pieces:

@@ -35,18 +35,18 @@ SEARCH_SECONDS = 5.0
 
 async def assess(context: FeatureContext, scope: Scope) -> Assessment:
     """Returns how the controls stand now."""
-    ledger = CheckStore(meta=context.meta, clock=context.clock)
-    enabled = [sheet.scope.bucket for sheet in await ledger.sheets(f"{scope.framework}/")]
-    books = await asyncio.to_thread(library)
-    return assessment_of(books, scope.framework, _scope_words(scope, enabled), await ledger.standings(scope))
+    store = CheckStore(meta=context.meta, clock=context.clock)
+    enabled = [status.scope.bucket for status in await store.statuses(f"{scope.framework}/")]
+    catalogues = await asyncio.to_thread(library)
+    return assessment_of(catalogues, scope.framework, _scope_words(scope, enabled), await store.standings(scope))
 
 
 async def report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
     """Returns how the controls fared. Samples that cannot be had are named as such."""
-    now, ledger = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
-    if not scope.bucket and (late := await _enabled_late(ledger, scope, period)):
+    now, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
+    if not scope.bucket and (late := await _enabled_late(store, scope, period)):
         now = replace(now, scope=f"{now.scope}; covered only in part: {first_few(late, 20)}")
-    history = await ledger.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
+    history = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
     samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
     return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
 
@@ -70,10 +70,10 @@ def _scope_words(scope: Scope, enabled: Sequence[str]) -> str:
     return f"nothing, because {label} is not enabled"
 
 
-async def _enabled_late(ledger: CheckStore, scope: Scope, period: Period) -> list[str]:
+async def _enabled_late(store: CheckStore, scope: Scope, period: Period) -> list[str]:
     """Names the places that were not under the framework all the time. The states of the others would hide that."""
-    scopes = [sheet.scope for sheet in await ledger.sheets(f"{scope.framework}/")]
-    since = {one: await ledger.enabled_since(one) for one in ([scope] if scope in scopes else scopes)}
+    scopes = [status.scope for status in await store.statuses(f"{scope.framework}/")]
+    since = {one: await store.enabled_since(one) for one in ([scope] if scope in scopes else scopes)}
     return [f"{place_of(one)} (from {format_time(at)})" for one, at in since.items() if at > period.from_unix_ms]
 
 
@@ -82,7 +82,7 @@ async def _samples(context: FeatureContext, name: str, scope: Scope, period: Per
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
             if evidence.query:
-                await _search_trail(context, _query(evidence, scope, period), found)
+                await _search_log(context, _query(evidence, scope, period), found)
             else:
                 async for member in SOURCES[name](context, period, evidence.path):
                     found = heapq.nlargest(SAMPLES, {*found, *member.samples}, key=lambda one: (one.unix_ms, one.text))
@@ -98,7 +98,7 @@ def _query(evidence: Evidence, scope: Scope, period: Period) -> Query:
     return Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms, newest_first=True, **fields)
 
 
-async def _search_trail(context: FeatureContext, query: Query, found: list[Sample]) -> None:
+async def _search_log(context: FeatureContext, query: Query, found: list[Sample]) -> None:
     cursor = 0
     while len(found) < SAMPLES:
         page = await retention_context(context).history.query(query, cursor=cursor, limit=SAMPLES - len(found))
@@ -109,8 +109,8 @@ async def _search_trail(context: FeatureContext, query: Query, found: list[Sampl
 
 def _sample(record: Record) -> Sample:
     """Leaves out the keys of objects: they can name a patient, and reports are passed around."""
-    act = record.act
-    target = act.target if act.kind is Kind.SYSTEM or not act.bucket else ""
-    what = " ".join(filter(None, (act.user or act.address, act.action, act.bucket, target)))
-    code = f" ({act.code})" if act.code else ""
-    return Sample(unix_ms=act.at_ms, text=f"record {record.sequence}, {what}: {act.outcome}{code}")
+    event = record.act
+    target = event.target if event.kind is Kind.SYSTEM or not event.bucket else ""
+    what = " ".join(filter(None, (event.user or event.address, event.action, event.bucket, target)))
+    code = f" ({event.code})" if event.code else ""
+    return Sample(unix_ms=event.at_ms, text=f"record {record.sequence}, {what}: {event.outcome}{code}")

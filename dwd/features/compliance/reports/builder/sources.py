@@ -36,16 +36,16 @@ Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
 
 
 async def _self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
-    now_ms, sheets = context.clock.unix_ms(), await CheckStore(meta=context.meta, clock=context.clock).sheets()
-    standings = [one for sheet in sheets for one in sheet.current(now_ms)]
+    now_ms, statuses = context.clock.unix_ms(), await CheckStore(meta=context.meta, clock=context.clock).statuses()
+    standings = [one for status in statuses for one in status.current(now_ms)]
     samples = (Sample(unix_ms=one.tested_ms, text=f"{one.check}: {one.proof}") for one in standings if one.proof)
     yield _document(path, partial(_given, {"standings": standings}), *samples)
 
 
 async def _check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
-    ledger = CheckStore(meta=context.meta, clock=context.clock)
+    store = CheckStore(meta=context.meta, clock=context.clock)
     for framework in Framework:
-        spans = partial(ledger.spans, Scope(framework=framework), from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
+        spans = partial(store.spans, Scope(framework=framework), from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
         yield _document(f"{path}{framework}.json", spans, Sample(unix_ms=0, text="see the exceptions and the gaps"))
 
 
@@ -102,8 +102,13 @@ async def _incidents(context: FeatureContext, period: Period, path: str) -> Asyn
     incidents = Incidents(context.meta, context.clock)
 
     async def whole(name: str) -> object:
-        incident, story = await incidents.show(name)
-        return {"incident": incident, "about": story.about, "timeline": story.timeline(), "more": story.more_events}
+        incident, timeline = await incidents.show(name)
+        return {
+            "incident": incident,
+            "about": timeline.about,
+            "timeline": timeline.timeline(),
+            "more": timeline.more_events,
+        }
 
     async for one in incidents.each(closed=True):
         if period.touches(one.began_unix_ms, one.updated_unix_ms if one.status == CLOSED else period.to_unix_ms):

@@ -103,7 +103,7 @@ crypto.algorithms:
     - tests/unit/features/compliance/classification/test_crypto_policy.py::test_no_module_uses_a_primitive_outside_the_policy
     - tests/unit/features/compliance/classification/test_checks.py::test_self_test_of_algorithms_notices_a_weak_suite
 crypto.key_age:
-  modules: [dwd.features.compliance.classification.crypto, dwd.features.compliance.classification.rotations]
+  modules: [dwd.features.compliance.classification.crypto, dwd.cluster.keyring_rotation]
   evidence: [admin-acts, self-tests]
   tests:
     - tests/unit/features/compliance/classification/test_checks.py::test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001

@@ -79,15 +79,15 @@ def report_of(
     )
 
 
-def _check(library: Library, check: CheckId, standing: CheckStatus | None) -> CheckResult:
+def _check(library: Library, check: CheckId, check_status: CheckStatus | None) -> CheckResult:
     where = library.checks[check]
     made = CheckResult(
         check=check, promise=CHECKS[check].promise, modules=where.modules, tests=where.tests, status=_UNKNOWN
     )
-    if standing is None:
+    if check_status is None:
         return made
-    status = Status(state=standing.state, since_unix_ms=standing.since_ms, why=standing.why)
-    return replace(made, status=status, proof=standing.proof, tested_unix_ms=standing.tested_ms)
+    status = Status(state=check_status.state, since_unix_ms=check_status.since_ms, why=check_status.why)
+    return replace(made, status=status, proof=check_status.proof, tested_unix_ms=check_status.tested_ms)
 
 
 def _over(now: CheckResult, spans: Sequence[StatePeriod], period: Period) -> CheckResult:

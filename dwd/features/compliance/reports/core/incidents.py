@@ -71,14 +71,16 @@ class Change:
     about: tuple[str, ...] = ()
 
 
-def changed(incident: Incident, story: Timeline, change: Change, *, by: str, now_ms: int) -> tuple[Incident, Timeline]:
+def changed(
+    incident: Incident, timeline: Timeline, change: Change, *, by: str, now_ms: int
+) -> tuple[Incident, Timeline]:
     """Returns both with the change and its note. Raises InvalidArgument, Conflict."""
-    _check(incident, story, change)
+    _check(incident, timeline, change)
     fields = {"status": change.status, "severity": change.severity, "owner": change.owner, "cause": change.cause}
-    added = [subject for subject in dict.fromkeys(change.about) if subject not in story.about]
-    said = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
-    said += [f"about {first_few(added, 2)}"] if added else []
-    if not (text := "; ".join(filter(None, (change.note, *said)))):
+    added = [subject for subject in dict.fromkeys(change.about) if subject not in timeline.about]
+    given = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
+    given += [f"about {first_few(added, 2)}"] if added else []
+    if not (text := "; ".join(filter(None, (change.note, *given)))):
         raise InvalidArgument("incident.no_change", "that changes nothing", hint="give --note, or another option")
     incident = replace(
         incident,
@@ -89,14 +91,14 @@ def changed(incident: Incident, story: Timeline, change: Change, *, by: str, now
         updated_unix_ms=now_ms,
     )
     note = TimelineEntry(unix_ms=now_ms, text=without_secrets(text), by=by)
-    return incident, replace(story, about=(*story.about, *added), notes=(*story.notes, note))
+    return incident, replace(timeline, about=(*timeline.about, *added), notes=(*timeline.notes, note))
 
 
-def with_events(story: Timeline, events: Iterable[TimelineEntry]) -> Timeline:
+def with_events(timeline: Timeline, events: Iterable[TimelineEntry]) -> Timeline:
     """Returns the story with those events that it lacks, as far as there is room. The first ones get it."""
-    known = {moment.event: moment for moment in (*story.events, *events)}
+    known = {moment.event: moment for moment in (*timeline.events, *events)}
     kept = tuple(known.values())[:EVENTS_MAX]
-    return replace(story, events=kept, more_events=story.more_events or len(known) > EVENTS_MAX)
+    return replace(timeline, events=kept, more_events=timeline.more_events or len(known) > EVENTS_MAX)
 
 
 def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
@@ -104,7 +106,7 @@ def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
     return kept_remark(text, "compliance.text", what, most=most)
 
 
-def _check(incident: Incident, story: Timeline, change: Change) -> None:
+def _check(incident: Incident, timeline: Timeline, change: Change) -> None:
     check_line(change.note, "the note")
     check_line(change.cause, "the cause")
     check_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)
@@ -117,8 +119,8 @@ def _check(incident: Incident, story: Timeline, change: Change) -> None:
     if change.status == CLOSED and not change.cause.strip():
         hint = f"say `dwctl incident close {incident.id} --cause TEXT`"
         raise InvalidArgument("incident.no_cause", "an incident is closed only with its cause", hint=hint)
-    if len({*story.about, *change.about}) > SUBJECTS_MAX:
+    if len({*timeline.about, *change.about}) > SUBJECTS_MAX:
         hint = "name the alerts that matter most"
         raise InvalidArgument("incident.subjects", f"an incident is about at most {SUBJECTS_MAX} things", hint=hint)
-    if len(story.notes) >= NOTES_MAX and change.status != CLOSED:
+    if len(timeline.notes) >= NOTES_MAX and change.status != CLOSED:
         raise Conflict("incident.full", f"an incident has {NOTES_MAX} notes at most", hint="close it, and open another")

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from dwd.base.formats.compliance import CheckFinding, State
 from dwd.base.units import format_time
+from dwd.features.compliance.enforcement.core.catalogue import violation
 
 EVERYONE = "everyone"
 """The holder of what buckets grant to the public, or to all users."""
@@ -100,12 +101,12 @@ def finding_of(reviews: Iterable[Review], *, interval_ms: int, now_ms: int) -> C
     for review in reviews:
         if review.stage is Stage.OPEN and now_ms >= review.due_unix_ms:
             why = f"the access review {review.id} is overdue"
-            return CheckFinding(state=State.VIOLATED, why=why, hint="see `dwctl compliance review list`")
+            return violation(why, "see `dwctl compliance review list`")
         last = review if review.stage is Stage.FINISHED else last
     hint = "hold one: `dwctl compliance review open`"
     if last is None:
         return CheckFinding(state=State.NOT_ASSESSED, why="no access review has been finished", hint=hint)
     if now_ms - last.ended_unix_ms > interval_ms:
         why = f"no access review has been finished since {format_time(last.ended_unix_ms)}"
-        return CheckFinding(state=State.VIOLATED, why=why, hint=hint)
+        return violation(why, hint)
     return None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import AsyncIterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -31,6 +31,7 @@ from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.watch import VerifyWatch
 from dwd.features.backup.schedules import set_schedule
+from dwd.features.compliance.startup import COMPLIANCE, export_gauges
 from dwd.features.drills.core.spec import KIND
 from dwd.features.drills.watch import SCHEDULES, DrillWatch
 from dwd.features.intrusion.core.detections import Detection
@@ -60,6 +61,7 @@ from dwd.runtime.workers import WorkerRunner
 from tests.fakes import sql_service
 from tests.fakes.advisory_sources import osv
 from tests.fakes.alert_bench import Bench
+from tests.fakes.features import FakeContext
 from tests.fakes.memory_audit_log import MemoryAuditLog
 from tests.fakes.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
 from tests.fakes.object_node import object_node
@@ -68,7 +70,7 @@ from tests.fakes.raft_cluster import GROUP, TestCluster
 from tests.fakes.waiting import until
 from tests.unit.blocks.devices.test_device_faults import rig
 from tests.unit.features.backup.maintenance.conftest import Keep, keep  # noqa: F401 - a fixture
-from tests.unit.features.compliance.enforcement.conftest import Clinic, clinic, wish  # noqa: F401 - a fixture
+from tests.unit.features.compliance.enforcement.conftest import Clinic, clinic, spec  # noqa: F401 - a fixture
 from tests.unit.features.compliance.enforcement.test_assessor import BROKEN, Told
 from tests.unit.features.drills.test_job import Stage, stage  # noqa: F401 - a fixture
 from tests.unit.features.vulnerabilities.rig import Rig
@@ -406,7 +408,7 @@ async def test_drill_is_overdue_until_it_runs_and_has_failed_until_it_passes(
 async def test_scan_alerts_of_a_finding_and_of_a_stale_database(alerts: Bench, tmp_path: Path) -> None:
     scans, own = Rig(tmp_path, alerts.clock), LocalScan("n1")
     await alerts.is_quiet("DependencyVulnerable", "DependencyScanUnknown")
-    own.follow(scans.watch.standing)
+    own.follow(scans.watch.latest)
     scans.publish(osv("X-1", "kit"))
     await scans.watch.work()
     await alerts.is_quiet("DependencyScanUnknown")
@@ -424,15 +426,17 @@ async def test_violation_and_emergency_access_alarm_until_mended_and_reviewed(al
     check = Told()
     _, rounds = clinic.assessing({CheckId.TLS: check})
     await clinic.enable()
-    with rounds.exported():
+    with ExitStack() as stack:
+        loaded = {COMPLIANCE: SimpleNamespace(worker=rounds, access=clinic.access)}
+        export_gauges(FakeContext(meta=clinic.meta, stack=stack, components=loaded))
         await rounds.work()
         await alerts.is_quiet("ComplianceViolated", "BreakGlassUsed")
-        check.finding, opened = BROKEN, await clinic.register.break_glass(wish(reason="the patient is in surgery"), 60)
+        check.finding, opened = BROKEN, await clinic.access.break_glass(spec(reason="the patient is in surgery"), 60)
         await rounds.work()
         await alerts.fires("ComplianceViolated")
         await alerts.fires("BreakGlassUsed")
         check.finding = None
         await rounds.work()
         await alerts.resolves("ComplianceViolated")
-        await clinic.register.review(opened.id, justified=True, note="", by="auditor")
+        await clinic.access.review(opened.id, justified=True, note="", by="auditor")
         await alerts.resolves("BreakGlassUsed")

@@ -14,7 +14,8 @@ from dwd.base.units import GIB, MIB
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
 from dwd.features.audit.recording.hook.request_auditor import WHILE_FULL_MAX
-from dwd.features.audit.recording.quota import QUOTA, Quota, shortages
+from dwd.features.audit.recording.quota import Quota, shortages
+from dwd.features.audit.retention.settings import QUOTA
 from dwd.features.audit.wiring import install_audit_hook
 from dwd.meta.core.control.commands import SetSetting
 from dwd.net.middleware.chain import Middleware

@@ -160,7 +160,7 @@ async def test_durable_act_is_refused_without_a_quorum_and_the_node_says_so(worl
                 await recorder.record(act(number))
             assert CLOCK.monotonic() - began == pytest.approx(seconds)
             await asyncio.sleep(0.1)
-        standing = recorder.standing()
+        standing = recorder.status()
         assert (recorder.available(), standing.stalled, standing.waiting) == (False, True, 1)
         assert standing.behind_seconds > limits.RECORD_SECONDS
         world.quorum = True
@@ -186,7 +186,7 @@ async def test_spool_keeps_order_over_batches_and_restarts_and_holds_little_memo
         assert world.spooled() == saved, "a crash would have lost nothing"
     world.quorum = True
     async with world.daemon() as recorder:
-        assert recorder.standing().waiting == 120
+        assert recorder.status().waiting == 120
         await recorder.flush()
     assert (world.acts(), world.spooled()) == (acts(120), [])
 
@@ -200,7 +200,7 @@ async def test_overflow_is_counted_in_its_place_and_the_count_survives_a_restart
             await asyncio.sleep(0.3)
         with pytest.raises(Unavailable, match="spool of this node is full"):
             await recorder.record(act())
-        assert recorder.standing().lost == 7
+        assert recorder.status().lost == 7
     world.quorum = True
     async with world.daemon() as recorder:
         await recorder.record(act(99))

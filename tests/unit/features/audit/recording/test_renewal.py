@@ -34,7 +34,7 @@ async def test_new_key_verifies_the_whole_trail_and_the_former_signs_no_later_ro
             await rooted(other)
         await other.reader.head(fresh=True)
         roots = await other.reader.roots(1, 9)
-        data = await exported(FullLog(cluster=roots[0].cluster, reader=other.reader, vault=UNUSED, clock=CLOCK))
+        data = await exported(FullLog(cluster=roots[0].cluster, reader=other.reader, archive=UNUSED, clock=CLOCK))
         assert verify([data], await other.reader.public_key(), [(1, digest)]).roots == 3
         with pytest.raises(Broken, match="SignatureInvalid"):
             verify([data], stolen.public)

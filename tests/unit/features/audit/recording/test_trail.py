@@ -190,7 +190,7 @@ async def test_trail_begins_at_its_version_with_what_was_noted_before(tmp_path: 
             await node.reader.head()
         await raise_control([node])
         await node.founder.work()
-        await until(lambda: not node.recorder.standing().waiting)
+        await until(lambda: not node.recorder.status().waiting)
         assert [record.act for record in await node.reader.read(1, 5)] == [act()]
         assert node.node.client.groups()[-1] == AUDIT_GROUP
 

@@ -14,8 +14,8 @@ import pytest
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
+from dwd.features.audit.recording.metrics import ANCHOR_BEHIND
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
-from dwd.features.audit.retention.anchors.registry import BEHIND
 from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.documents import OBJECT_LOCK
@@ -137,8 +137,8 @@ async def test_time_stamp_is_checked_kept_and_valid_for_openssl(kept: Kept, tmp_
         await kept.anchors.add("tsa", row := stamping(authority))
         ((_, digest),) = await own(kept, 1)
         assert await held(kept) == [(1, digest)]
-        (entry,) = [entry async for entry in kept.vault.entries()]
-        (authority.directory / "kept").write_bytes(await kept.vault.read(entry))
+        (entry,) = [entry async for entry in kept.archive.entries()]
+        (authority.directory / "kept").write_bytes(await kept.archive.read(entry))
         assert b"OK" in authority.openssl(f"ts -verify -digest {digest.hex()} -in kept -CAfile root.pem")
         stranger = Authority(tmp_path / "stranger").certificate.read_bytes()
         with pytest.raises(Corrupt, match="not valid"):
@@ -200,7 +200,7 @@ async def test_silent_anchor_holds_up_no_other_and_one_that_lost_a_root_says_so(
 
 @proves("AuditAnchorBehind")
 async def test_anchor_alarms_while_it_lacks_a_root_for_hours(alerts: Bench, kept: Kept, tmp_path: Path) -> None:  # noqa: F811
-    BEHIND.watch(kept.anchors.behind)
+    ANCHOR_BEHIND.watch(kept.anchors.behind)
     with timestamp_authority(tmp_path / "tsa") as authority:
         await kept.anchors.add("tsa", stamping(authority))
         kept.clock.advance(86_400)

@@ -16,8 +16,10 @@ from dwd.base.formats.audit.events import Outcome
 from dwd.base.formats.audit.verifier import Broken, verify
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import Form, export
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.reports.builder import evidence
 from tests.fakes.audit_retention_node import act, exported, hot_history
+from tests.fakes.features import FakeContext
 from tests.fakes.memory_audit_log import MemoryAuditLog
 
 
@@ -108,7 +110,7 @@ async def test_export_without_a_quorum_says_so_and_is_no_evidence(trail: MemoryA
     assert {piece.stale async for piece in export(history, Query())} == {False}
     trail.quorum = False
     assert {piece.stale async for piece in export(history, Query())} == {True}
-    context: Any = SimpleNamespace(custody=SimpleNamespace(history=history))
+    context: Any = FakeContext(components={retention_context: SimpleNamespace(history=history)})
     period: Any = SimpleNamespace(from_unix_ms=1, to_unix_ms=99)
     with pytest.raises(Unavailable, match="no quorum"):
-        await anext(evidence._trail(context, period))
+        await anext(evidence._audit(context, period))

@@ -41,7 +41,7 @@ async def kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 
 async def entries(kept: Kept) -> list[ObjectInfo]:
-    return [entry async for entry in kept.vault.entries()]
+    return [entry async for entry in kept.archive.entries()]
 
 
 async def found(kept: Kept, query: Query, limit: int) -> list[int]:
@@ -57,15 +57,15 @@ async def test_records_are_sealed_after_a_day_and_trimmed_when_old(kept: Kept) -
     assert not kept.node.meta.view.buckets(), "a young cluster has no bucket that it did not ask for"
     kept.trail.leader = False
     await kept.settle(0.2)
-    assert not kept.vault.state().sealed
+    assert not kept.archive.state().sealed
     kept.trail.leader = True
     kept.trail.note(act())
     await kept.settle(88)
-    assert (kept.vault.state().sealed, (await kept.trail.head()).first) == (10, 1), "11 is under no root"
+    assert (kept.archive.state().sealed, (await kept.trail.head()).first) == (10, 1), "11 is under no root"
     await kept.settle(1)
     assert (await kept.trail.head()).first == 11
     key = await kept.trail.public_key()
-    assert [verify([await kept.vault.read(entry)], key).last for entry in await entries(kept)] == [3, 6, 9, 10]
+    assert [verify([await kept.archive.read(entry)], key).last for entry in await entries(kept)] == [3, 6, 9, 10]
 
 
 async def test_queries_exports_and_proofs_are_the_same_after_trimming(kept: Kept) -> None:
@@ -90,9 +90,9 @@ async def test_queries_exports_and_proofs_are_the_same_after_trimming(kept: Kept
 
 async def test_segments_of_two_nodes_that_sealed_at_once_give_each_record_once(kept: Kept) -> None:
     before = await exported(kept.history)
-    await kept.custody.archiver.seal(2)
-    stale = await kept.vault.open()
-    await kept.vault._change(stale, replace(stale.value, sealed=0))
+    await kept.retention.archiver.seal(2)
+    stale = await kept.archive.open()
+    await kept.archive._change(stale, replace(stale.value, sealed=0))
     await kept.settle(91)
     assert len(await entries(kept)) == 5
     assert await exported(kept.history) == before
@@ -116,7 +116,7 @@ async def test_administrator_can_neither_delete_nor_hide_nor_plant_a_segment(kep
 async def test_longer_retention_and_a_hold_reach_every_segment_and_only_the_hold_goes_back(kept: Kept) -> None:
     await kept.settle(2)
     await kept.set(RETENTION_YEARS, "10")
-    await kept.vault.set_hold("case 7")
+    await kept.archive.set_hold("case 7")
     await kept.settle()
     await kept.set(RETENTION_YEARS, "")  # as one would who edits the database
     await kept.write("ann")
@@ -124,32 +124,32 @@ async def test_longer_retention_and_a_hold_reach_every_segment_and_only_the_hold
     held = await entries(kept)
     assert len(held) == 5
     assert all(one.lock.hold and one.lock.until_unix_ms >= one.modified_unix_ms + 3_653 * DAY_MS for one in held)
-    await kept.vault.set_hold("")
+    await kept.archive.set_hold("")
     await kept.settle()
     released = [Lock(mode=LockMode.COMPLIANCE, until_unix_ms=one.lock.until_unix_ms) for one in held]
     assert [one.lock for one in await entries(kept)] == released
 
 
 async def test_hold_reaches_what_was_being_written_while_it_came(kept: Kept) -> None:
-    earlier = (await kept.vault.open()).value
-    await kept.vault.set_hold("case 7")
+    earlier = (await kept.archive.open()).value
+    await kept.archive.set_hold("case 7")
     await kept.settle()
-    await kept.vault.put(earlier, "late", "txt", b"x")
+    await kept.archive.put(earlier, "late", "txt", b"x")
     assert [one.lock.hold for one in await entries(kept)] == [True]
 
 
 async def test_nothing_is_trimmed_whose_segment_is_damaged(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    read = kept.vault.read
+    read = kept.archive.read
 
     async def damaged(entry: ObjectInfo) -> bytes:
         return (await read(entry)).replace(b"bob", b"rob")
 
     for days, sealed in ((2, 0), (91, 10)):
-        monkeypatch.setattr(kept.vault, "read", damaged)
+        monkeypatch.setattr(kept.archive, "read", damaged)
         with pytest.raises(Corrupt, match="HashMismatch"):
             await kept.settle(days)
-        assert (kept.vault.state().sealed, (await kept.trail.head()).first) == (sealed, 1)
-        monkeypatch.setattr(kept.vault, "read", read)
+        assert (kept.archive.state().sealed, (await kept.trail.head()).first) == (sealed, 1)
+        monkeypatch.setattr(kept.archive, "read", read)
         await kept.settle()
 
 
@@ -167,12 +167,12 @@ async def test_lost_segment_is_an_error_unless_it_is_the_oldest_and_past_its_ret
     kept: Kept, monkeypatch: pytest.MonkeyPatch, lost: int
 ) -> None:
     await kept.settle(91)
-    gone, is_own = (await entries(kept))[lost].key, kept.vault._is_own
+    gone, is_own = (await entries(kept))[lost].key, kept.archive._is_own
 
     async def is_left(key: str) -> bool:
         return key != gone and await is_own(key)
 
-    monkeypatch.setattr(kept.vault, "_is_own", is_left)
+    monkeypatch.setattr(kept.archive, "_is_own", is_left)
     for reading in (exported(kept.history), found(kept, Query(), 9), found(kept, Query(newest_first=True), 9)):
         with pytest.raises(Corrupt, match="no sealed segment"):
             await reading
@@ -213,12 +213,12 @@ async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_p
         await kept.write("eve")
         await kept.settle(2)
         assert expiring in await entries(kept)
-        await kept.vault.set_hold("case 7")
+        await kept.archive.set_hold("case 7")
         kept.clock.set_unix_ms(now_ms + 2_200 * DAY_MS)
-        assert not await kept.custody.archiver._expiry.step(await kept.trail.head())
-        await kept.vault.set_hold("")
-        held = await kept.vault.open()
-        await kept.vault._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock
+        assert not await kept.retention.archiver._expiry.step(await kept.trail.head())
+        await kept.archive.set_hold("")
+        held = await kept.archive.open()
+        await kept.archive._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock
         await kept.settle(2)
         assert [one.target for one in kept.trail.acts if one.action == expiry.ACTION] == [expiring.key]
         assert [one.key.partition("-")[0][-2:] for one in await entries(kept)] == ["03"]
@@ -242,18 +242,18 @@ async def test_segment_with_a_hold_of_its_own_is_neither_recorded_nor_hidden(tmp
         await kept.write("ann", "bob")
         await kept.settle(91)
         (entry,) = await entries(kept)
-        await kept.vault._objects.lock_version(
+        await kept.archive._objects.lock_version(
             TRANSFER, entry.bucket, entry.key, version=entry.version, hold=True, deadline=soon()
         )
         monkeypatch.setattr(expiry.Expiry, "_has_expired", lambda *_: True)
         await kept.settle(2)
-        assert not (await kept.vault.current()).expired
+        assert not (await kept.archive.current()).expired
         assert expiry.ACTION not in {one.action for one in kept.trail.acts}
 
 
 async def test_records_that_a_reader_needs_are_not_trimmed(tmp_path: Path) -> None:
     async with retention_node(tmp_path) as kept:
-        kept.custody.archiver._needed_from = AsyncMock(return_value=1)
+        kept.retention.archiver._needed_from = AsyncMock(return_value=1)
         await kept.write("ann", "bob")
         await kept.settle(91)
         assert (await kept.trail.head()).first == 1

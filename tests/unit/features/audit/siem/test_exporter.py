@@ -7,15 +7,19 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from dwd.base.errors import AlreadyExists
 from dwd.base.formats.audit.events import Kind, Outcome
 from dwd.base.formats.audit.records import Record
+from dwd.features.audit.feature import FEATURE
+from dwd.features.audit.recording.metrics import SIEM_LAG
+from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink, SinkKind
 from dwd.features.audit.siem.delivery import deliver
-from dwd.features.audit.siem.exporter import BACK_OFF_SECONDS_MAX, BATCH_RECORDS, LAG, SiemExporter
+from dwd.features.audit.siem.exporter import BACK_OFF_SECONDS_MAX, BATCH_RECORDS, SiemExporter
 from dwd.features.audit.siem.outbox import REWOUND_ACTION, Outbox
 from dwd.features.audit.siem.store import SinkStore
 from dwd.net.keys.keyring import new_keyring
@@ -82,7 +86,7 @@ def numbers(vendor: Splunk | Elastic) -> list[int]:
 
 @proves("SiemBehind")
 async def test_nothing_is_lost_when_a_sink_is_down_for_a_day(alerts: Bench, rig: Rig) -> None:  # noqa: F811
-    LAG.watch(lambda: rig.exporter.lags())  # noqa: PLW0108 - the courier changes
+    SIEM_LAG.watch(lambda: rig.exporter.lags())  # noqa: PLW0108 - the courier changes
     with Splunk() as splunk:
         await rig.add(splunk)
         rig.note(3)
@@ -217,3 +221,14 @@ async def test_sinks_fall_behind_when_the_worker_is_paused(rig: Rig) -> None:
         await rig.turn()
     rig.clock.advance(1_000)
     assert list(rig.exporter.lags()) == [(1_000, {"sink": "soc"})]
+
+
+async def test_workers_are_loaded_once_there_is_a_sink_or_an_anchor(rig: Rig) -> None:
+    def unused() -> set[str]:
+        return {one.name for one in FEATURE.workers if not one.when(rig.kept.context)}
+
+    assert unused() == {"siem.courier", "audit.anchor"}
+    await rig.add(Mock(endpoint="https://127.0.0.1:1", key="k"))
+    assert unused() == {"audit.anchor"}
+    await rig.kept.anchors._records.put("eu", AnchorRow(kind=AnchorKind.REGION, place="eu"))
+    assert not unused()

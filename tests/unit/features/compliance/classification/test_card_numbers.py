@@ -16,8 +16,8 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.audit.events import TEXT_FIELDS, AuditEvent, Kind, Outcome, decode_event, encode_event
 from dwd.base.formats.classification import DataClass
 from dwd.features.compliance.classification.core.card_scanner import CardScanner
-from dwd.features.compliance.classification.core.class_settings import ALLOWED_NUMBERS
 from dwd.features.compliance.classification.core.detectors import detect
+from dwd.features.compliance.settings import ALLOWED_NUMBERS
 from dwd.runtime.observability import logs
 from tests.unit.features.compliance.classification.acting import CARD, MASKED
 

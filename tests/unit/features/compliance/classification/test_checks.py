@@ -8,8 +8,8 @@ import pytest
 
 from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
 from dwd.base.units import DAY_MS
+from dwd.cluster.keyring_rotation import note_rotation
 from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, KeyAges
-from dwd.features.compliance.classification.rotations import note_rotation
 from dwd.features.compliance.enforcement.checks.classes import ClassChecks
 from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks
 from dwd.meta.core.control.commands import CreateAccessKey

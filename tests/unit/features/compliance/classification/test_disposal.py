@@ -103,7 +103,7 @@ class Disposing:
             purging=disk,
             topology=disk,
             signer=self.trail,
-            trail=self.trail,
+            audit=self.trail,
             backups=known,
         )
 

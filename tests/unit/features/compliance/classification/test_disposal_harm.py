@@ -99,7 +99,7 @@ class Blocks:
             purging=blocks,
             topology=blocks,
             signer=trail,
-            trail=trail,
+            audit=trail,
             backups=backups,
         )
         return [kind]

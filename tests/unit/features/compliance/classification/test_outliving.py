@@ -99,7 +99,7 @@ async def test_each_end_is_in_the_audit_trail_once(node: ObjectNode) -> None:
     await Classifier(node.context).release("case")
     await Classifier(node.context).label("bkt", Selector(), None, lower=True)
     for _ in ("this leader", "the next"):
-        await EndedProtections(meta=node.meta, clock=CLOCK, trail=trail).work()
+        await EndedProtections(meta=node.meta, clock=CLOCK, audit=trail).work()
     assert [(one.action, one.bucket, one.detail) for one in trail.acts] == [
         (ACTION, "", "The hold case on phi ended for all buckets"),
         (ACTION, "bkt", "The class phi ended for bucket bkt"),

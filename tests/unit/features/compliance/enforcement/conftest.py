@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,13 +17,14 @@ from dwd.base.formats.compliance import REFUSAL, Check, CheckId, Framework, Scop
 from dwd.base.ids import NodeId
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.backup.context import DrContext
+from dwd.features.compliance.enforcement.api.self_test import SelfTestInvoker
 from dwd.features.compliance.enforcement.assessor import Assessor
-from dwd.features.compliance.enforcement.context import ComplianceContext
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.features.compliance.enforcement.enforcer import Enforcer
 from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.repairs import SettingsRepairs
 from dwd.features.compliance.enforcement.safeguards import Safeguards
-from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
+from dwd.features.compliance.enforcement.self_test_client import S3Endpoint, SelfTestClient
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
 from dwd.features.compliance.enforcement.worker import ComplianceWorker
@@ -57,28 +59,45 @@ class Clinic:
         self.dr, self.meta, self.clock, self.middleware = dr, dr.meta, Clock(), Middleware()
         self.clock.set_unix_ms(CLOCK.unix_ms())
         self.objects, self.trail = ObjectService(dr.objects), MemoryAuditLog(self.clock)
-        self.register = GrantStore(meta=self.meta, clock=self.clock, ring=dr.ring)
-        self.safeguards = Safeguards(dr, self.register)
-        self.watch = SettingsWatch(node=NodeId(1), meta=self.meta, clock=self.clock, ring=dr.ring, names=CATALOGUE)
+        self.access = GrantStore(meta=self.meta, clock=self.clock, ring=dr.ring)
+        self.safeguards = Safeguards(dr, self.access)
+        self.repairs = SettingsRepairs(self.clock)
+        self.watch = self.watch_of(NodeId(1))
         self.restart()
+
+    def watch_of(self, node: NodeId, own_violations: Any = dict) -> SettingsWatch:
+        return SettingsWatch(
+            node=node,
+            meta=self.meta,
+            clock=self.clock,
+            ring=self.dr.ring,
+            names=CATALOGUE,
+            repairs=self.repairs,
+            own_violations=own_violations,
+        )
 
     def restart(self) -> None:
         """Forgets what is in memory, as another node or a new process has never known it."""
         self.sessions = Sessions(meta=self.meta, clock=self.clock)
         enforcer = Enforcer(
-            meta=self.meta, clock=self.clock, register=self.register, sessions=self.sessions, safeguards=self.safeguards
+            meta=self.meta, clock=self.clock, access=self.access, sessions=self.sessions, safeguards=self.safeguards
         )
         self.middleware.checks = [enforcer.check]
         self.canary = SelfTestClient(
-            middleware=self.middleware, register=self.register, sessions=self.sessions, clock=self.clock
+            middleware=self.middleware,
+            access=self.access,
+            sessions=self.sessions,
+            clock=self.clock,
+            keys={},
+            endpoint=S3Endpoint(address=AsyncMock(), region="", pin=None),
+            admin=SelfTestInvoker(self.middleware, ()),
         )
 
     def assessing(self, checks: Mapping[CheckId, Check]) -> tuple[Assessor, ComplianceWorker]:
-        assessor = Assessor(checks, meta=self.meta, clock=self.clock, trail=self.trail)
-        parts = ComplianceContext(
-            assessor=assessor, canary=self.canary, register=self.register, sessions=self.sessions, watch=self.watch
+        assessor = Assessor(checks, meta=self.meta, clock=self.clock, audit=self.trail)
+        return assessor, ComplianceWorker(
+            assessor, self.watch, self.access, self.sessions, meta=self.meta, clock=self.clock
         )
-        return assessor, ComplianceWorker(parts, meta=self.meta, clock=self.clock)
 
     async def bucket(self, name: str, *, encrypted: bool = True) -> None:
         await self.objects.create_bucket(OWNER, name, deadline=soon())
@@ -99,7 +118,7 @@ class Clinic:
         await self.set(ENABLED[scope.framework].key(bucket=scope.bucket), "on")
 
     async def grant(self, seconds: int = 0, **fields: Any) -> Grant:
-        return await self.register.grant(wish(**fields), seconds)
+        return await self.access.grant(spec(**fields), seconds)
 
     async def refused(self, request: Request) -> str:
         """Returns the check that refuses a request, or nothing."""
@@ -117,7 +136,7 @@ def _named_in(error: PermissionDenied) -> str:
     return check
 
 
-def wish(**fields: Any) -> Grant:
+def spec(**fields: Any) -> Grant:
     made = Grant(bucket="phi", person="jane", role=GrantRole.EDITOR, purpose=Purpose.TREATMENT)
     return replace(made, **fields)
 
@@ -141,5 +160,5 @@ async def clinic(tmp_path: Path) -> AsyncIterator[Clinic]:
         await made.meta.control(CreateUser(name=OWNER.user, admin=False), deadline=soon())
         await made.bucket("phi")
         await made.bucket("lobby", encrypted=False)
-        await made.register.holders.put(JANES_KEY, Holder(person="jane"))
+        await made.access.holders.put(JANES_KEY, Holder(person="jane"))
         yield made

@@ -34,7 +34,7 @@ class Told:
 
 
 async def tls(assessor: Assessor, scope: Scope = PHI) -> CheckStatus:
-    return next(one for one in await assessor.ledger.standings(scope) if one.check is CheckId.TLS)
+    return next(one for one in await assessor.store.standings(scope) if one.check is CheckId.TLS)
 
 
 async def test_check_is_enforced_only_when_its_self_test_ran_and_was_refused(clinic: Clinic) -> None:
@@ -54,12 +54,12 @@ async def test_check_is_enforced_only_when_its_self_test_ran_and_was_refused(cli
         clinic.clock.advance(RETRY_MS / 1000)
         await rounds.work()
         assert (await tls(assessor)).state is state
-    others = [one for one in await assessor.ledger.standings(PHI) if one.check is not CheckId.TLS]
+    others = [one for one in await assessor.store.standings(PHI) if one.check is not CheckId.TLS]
     assert {one.state for one in others} == {State.NOT_ASSESSED}
-    kept, tests = assessor.ledger.known(PHI), check.tests
+    kept, tests = assessor.store.known(PHI), check.tests
     clinic.clock.advance(30)
     await rounds.work()
-    assert (assessor.ledger.known(PHI), check.tests) == (kept, tests)
+    assert (assessor.store.known(PHI), check.tests) == (kept, tests)
     for _ in range(RETEST_MS // OUTAGE_MS):
         clinic.clock.advance(OUTAGE_MS / 1000)
         await rounds.work()
@@ -80,12 +80,12 @@ async def test_history_tells_violations_gaps_and_the_time_without_the_framework(
     await rounds.work()
     clock.advance(3_600)
     assert (await tls(assessor, Scope(framework=PHI.framework))).state is State.NOT_ASSESSED
-    assert (await assessor.ledger.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS][-1].gap
+    assert (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS][-1].gap
     await rounds.work()
     clock.advance(1)
     await clinic.set(SWITCH, "")
     await rounds.work()
-    spans = (await assessor.ledger.spans(PHI, from_ms=began, to_ms=clock.unix_ms() + 1))[CheckId.TLS]
+    spans = (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms() + 1))[CheckId.TLS]
     assert [(one.from_ms - began, one.state, one.why, one.gap) for one in spans] == [
         (0, State.NOT_ASSESSED, NOT_ENABLED, False),
         (1_000, State.ENFORCED, "", False),
@@ -115,8 +115,8 @@ async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_sa
     for check.finding in (BROKEN, None, BROKEN, None):
         await assessor.assess(PHI)
         clinic.clock.advance(1)
-    await assessor.ledger.trim(PHI)
-    spans = await assessor.ledger.spans(PHI, from_ms=began, to_ms=began + 1_000)
+    await assessor.store.trim(PHI)
+    spans = await assessor.store.spans(PHI, from_ms=began, to_ms=began + 1_000)
     assert [(one.state, one.gap) for one in spans[CheckId.TLS]] == [(State.NOT_ASSESSED, True)]
 
 
@@ -132,7 +132,7 @@ async def test_ledger_tells_since_when_a_scope_is_enabled_without_a_break(clinic
     clinic.clock.advance(2 * GAP_MS / 1000)
     check.finding = BROKEN
     await assessor.assess(PHI)
-    assert await assessor.ledger.enabled_since(PHI) == again
+    assert await assessor.store.enabled_since(PHI) == again
 
 
 async def test_framework_that_is_switched_off_by_hand_is_violated_and_not_forgotten(clinic: Clinic) -> None:
@@ -141,7 +141,7 @@ async def test_framework_that_is_switched_off_by_hand_is_violated_and_not_forgot
     await rounds.work()
     await clinic.set_by_hand(SWITCH, "")
     await rounds.work()
-    assert {one.state for one in await assessor.ledger.standings(PHI)} == {State.VIOLATED}
+    assert {one.state for one in await assessor.store.standings(PHI)} == {State.VIOLATED}
     await clinic.enable()
     await rounds.work()
     assert (await tls(assessor)).state is State.ENFORCED
@@ -155,7 +155,7 @@ async def test_outage_of_three_minutes_is_a_gap_and_repeats_no_self_test(clinic:
     for seconds in (*[30] * 9, 180, 30):
         await rounds.work()
         clock.advance(seconds)
-    spans = (await assessor.ledger.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS]
+    spans = (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS]
     assert [one.gap for one in spans] == [False, True, False]
     assert 180_000 - 1 <= spans[1].to_ms - spans[1].from_ms <= 240_000
     assert check.tests == 1

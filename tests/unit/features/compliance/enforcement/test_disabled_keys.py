@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 from dwd.api.admin.keys import create_named_key
@@ -10,6 +9,7 @@ from dwd.api.admin.rpc.keys import KeysServicer
 from dwd.base.formats.classification import DataClass, Hold
 from dwd.base.formats.compliance import State
 from dwd.base.versions import Versioning
+from dwd.features.backup.context import dr_context
 from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.features.compliance.enforcement.checks.classes import ClassChecks
@@ -19,6 +19,7 @@ from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic
 
@@ -27,7 +28,9 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
     async def switch(*, enabled: bool) -> str:
         return (await KeysServicer(context).SetNamedKey(SetNamedKeyRequest(name="k", enabled=enabled), context)).warning
 
-    context: Any = SimpleNamespace(dr=clinic.dr, meta=clinic.meta, deadline=soon, keyring=lambda: clinic.dr.ring)
+    context: Any = FakeContext(
+        components={dr_context: clinic.dr}, meta=clinic.meta, deadline=soon, keyring=lambda: clinic.dr.ring
+    )
     classifier, checks = Classifier(clinic.dr.objects), ClassChecks(view=clinic.meta.view, objects=clinic.dr.objects)
     await create_named_key(context, "k")
     named = Encryption(mode=EncryptionMode.NAMED_KEY, named_key="k")
@@ -52,7 +55,9 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
 
 
 async def test_bucket_with_object_lock_is_named_when_the_key_is_not_its_default(clinic: Clinic) -> None:
-    context: Any = SimpleNamespace(dr=clinic.dr, meta=clinic.meta, deadline=soon, keyring=lambda: clinic.dr.ring)
+    context: Any = FakeContext(
+        components={dr_context: clinic.dr}, meta=clinic.meta, deadline=soon, keyring=lambda: clinic.dr.ring
+    )
     await create_named_key(context, "k")
     await clinic.objects.set_versioning(OWNER, "phi", Versioning.ENABLED, deadline=soon())
     await clinic.objects.set_document(OWNER, "phi", "object-lock", encode_rule(LockRule()), deadline=soon())

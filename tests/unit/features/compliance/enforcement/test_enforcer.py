@@ -28,7 +28,7 @@ async def test_only_a_person_with_a_grant_gets_in_and_only_over_tls(clinic: Clin
     assert await clinic.refused(by_jane(presigned=True)) == CheckId.EGRESS
     assert not await clinic.refused(request := by_jane())
     assert (request.purpose, request.notes) == ("treatment", f"person=jane grant={grant.id}")
-    await clinic.register.revoke(grant.id)
+    await clinic.access.revoke(grant.id)
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
 
 
@@ -43,7 +43,7 @@ async def test_grant_reaches_no_further_than_its_role_prefix_purpose_and_time(cl
     await clinic.grant(60, purpose=Purpose.RESEARCH)
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
     assert not await clinic.refused(by_jane(headers=research))
-    await clinic.register.holders.put(JANES_KEY, Holder(person="jane", purpose=Purpose.RESEARCH))
+    await clinic.access.holders.put(JANES_KEY, Holder(person="jane", purpose=Purpose.RESEARCH))
     assert not await clinic.refused(request := by_jane())
     assert request.purpose == "research"
     clinic.clock.advance(60)

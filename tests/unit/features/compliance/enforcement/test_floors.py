@@ -22,13 +22,13 @@ PCI = {"compliance.pci@bucket/cards": "on"}
     ],
 )
 def test_setting_cannot_go_below_a_floor_while_the_framework_is_enabled(edit: dict[str, str]) -> None:
-    require_compliant(Proposal(CATALOGUE, {}, edit))
-    require_compliant(Proposal(CATALOGUE, PCI | edit, {"heal.pace": "1"}))
+    require_compliant(None, Proposal(CATALOGUE, {}, edit))
+    require_compliant(None, Proposal(CATALOGUE, PCI | edit, {"heal.pace": "1"}))
     with pytest.raises(PermissionDenied, match=f"PCI-DSS.*{next(iter(edit))} must be"):
-        require_compliant(Proposal(CATALOGUE, PCI, edit))
+        require_compliant(None, Proposal(CATALOGUE, PCI, edit))
 
 
 @pytest.mark.parametrize("edit", [{"compliance.pci@bucket/cards": ""}, {"compliance.hipaa": "on"}])
 def test_framework_is_not_switched_as_a_setting(edit: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument, match=r"settings\.switch"):
-        require_compliant(Proposal(CATALOGUE, PCI, edit))
+        require_compliant(None, Proposal(CATALOGUE, PCI, edit))

@@ -15,30 +15,30 @@ from dwd.meta.records import Records
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
 from dwd.net.middleware.request import Effect
 from tests.fakes.meta_nodes import soon
-from tests.unit.features.compliance.enforcement.conftest import OWNER, Clinic, by_jane, wish
+from tests.unit.features.compliance.enforcement.conftest import OWNER, Clinic, by_jane, spec
 
 REASON = "the patient is in surgery"
 
 
 async def test_key_has_one_holder_and_bad_input_changes_nothing(clinic: Clinic) -> None:
-    key, register = new_access_key(), clinic.register
+    key, access = new_access_key(), clinic.access
     command = CreateAccessKey(access_key=key.id, user=OWNER.user, sealed_secret=encrypt_secret(clinic.dr.ring, key))
     await clinic.meta.control(command, deadline=soon())
-    await register.assign(key.id, "joe", None, by="op")
+    await access.assign(key.id, "joe", None, by="op")
     with pytest.raises(Conflict, match="belongs to joe"):
-        await register.assign(key.id, "jane", None, by="op")
+        await access.assign(key.id, "jane", None, by="op")
     with pytest.raises(NotFound):
-        await register.assign("DWNOBODY", "jane", None, by="op")
+        await access.assign("DWNOBODY", "jane", None, by="op")
     for wrong in ({"person": "a/b"}, {"purpose": Purpose.EMERGENCY}, {"reason": "two\nlines"}):
         with pytest.raises(InvalidArgument):
             await clinic.grant(0, **wrong)
     with pytest.raises(NotFound):
         await clinic.grant(bucket="missing")
-    assert not register.grants.known()
+    assert not access.grants.known()
     assert (await clinic.grant()).id == (await clinic.grant(60)).id
     clinic.clock.advance(60)
-    await register.sweep()
-    assert (list(register.holders.known()), register.grants.known()) == ([key.id], {})
+    await access.sweep()
+    assert (list(access.holders.known()), access.grants.known()) == ([key.id], {})
 
 
 async def test_grant_counts_for_nothing_when_forged_or_of_an_earlier_bucket(clinic: Clinic) -> None:
@@ -56,12 +56,12 @@ async def test_grant_counts_for_nothing_when_forged_or_of_an_earlier_bucket(clin
 
 async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another(clinic: Clinic) -> None:
     await clinic.enable()
-    register, urgent = clinic.register, wish(reason=REASON, by="op")
-    wrongs = [(urgent, 0), (urgent, EMERGENCY_SECONDS_MAX + 1), (wish(reason="because"), 60)]
+    access, urgent = clinic.access, spec(reason=REASON, by="op")
+    wrongs = [(urgent, 0), (urgent, EMERGENCY_SECONDS_MAX + 1), (spec(reason="because"), 60)]
     for wrong, seconds in (*wrongs, (replace(urgent, role=GrantRole.CUSTODIAN), 60)):
         with pytest.raises(PermissionDenied, match=CheckId.BREAK_GLASS):
-            await register.break_glass(wrong, seconds)
-    opened = await register.break_glass(urgent, EMERGENCY_SECONDS_MAX)
+            await access.break_glass(wrong, seconds)
+    opened = await access.break_glass(urgent, EMERGENCY_SECONDS_MAX)
     assert not await clinic.refused(request := by_jane())
     assert (request.purpose, request.notes) == ("emergency", f"person=jane break-glass={opened.id}")
     assert await clinic.refused(by_jane(Effect.DELETE)) == CheckId.MINIMUM_NECESSARY
@@ -69,19 +69,19 @@ async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
     for party in ("jane", "op"):
         with pytest.raises(PermissionDenied, match="their own"):
-            await register.review(opened.id, justified=True, note="", by=party)
-    await register.review(opened.id, justified=False, note="", by="auditor")
+            await access.review(opened.id, justified=True, note="", by=party)
+    await access.review(opened.id, justified=False, note="", by="auditor")
     with pytest.raises(Conflict):
-        await register.review(opened.id, justified=True, note="", by="friend")
-    await register.close((await register.break_glass(urgent, 60)).id)
+        await access.review(opened.id, justified=True, note="", by="friend")
+    await access.close((await access.break_glass(urgent, 60)).id)
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
 
 
 async def test_reasons_and_reviews_are_kept_without_card_numbers(clinic: Clinic) -> None:
-    said, register = "card 4111 1111 1111 1111", clinic.register
-    opened = await register.break_glass(wish(reason=said), 60)
-    await register.review(opened.id, justified=True, note=said, by="auditor")
-    (kept,) = register.emergencies.known().values()
+    said, access = "card 4111 1111 1111 1111", clinic.access
+    opened = await access.break_glass(spec(reason=said), 60)
+    await access.review(opened.id, justified=True, note=said, by="auditor")
+    (kept,) = access.emergencies.known().values()
     assert kept.review is not None
     assert {kept.reason, kept.review.note, (await clinic.grant(reason=said)).reason} == {"card 411111******1111"}
 
@@ -90,19 +90,19 @@ async def test_only_one_of_two_people_gets_a_key_when_both_ask_at_once(clinic: C
     key = new_access_key()
     command = CreateAccessKey(access_key=key.id, user=OWNER.user, sealed_secret=encrypt_secret(clinic.dr.ring, key))
     await clinic.meta.control(command, deadline=soon())
-    asked = (clinic.register.assign(key.id, person, None, by="op") for person in ("joe", "jane"))
+    asked = (clinic.access.assign(key.id, person, None, by="op") for person in ("joe", "jane"))
     answers = await asyncio.gather(*asked, return_exceptions=True)
     assert sum(isinstance(one, Conflict) for one in answers) == 1
-    assert clinic.register.holders.known()[key.id] in answers
+    assert clinic.access.holders.known()[key.id] in answers
 
 
 async def test_review_is_not_overwritten_by_a_review_or_an_end_at_the_same_moment(clinic: Clinic) -> None:
-    register = clinic.register
-    opened = await register.break_glass(wish(reason=REASON), 60)
-    reviews = (register.review(opened.id, justified=by == "friend", note="", by=by) for by in ("auditor", "friend"))
-    *answers, _ = await asyncio.gather(*reviews, register.close(opened.id), return_exceptions=True)
+    access = clinic.access
+    opened = await access.break_glass(spec(reason=REASON), 60)
+    reviews = (access.review(opened.id, justified=by == "friend", note="", by=by) for by in ("auditor", "friend"))
+    *answers, _ = await asyncio.gather(*reviews, access.close(opened.id), return_exceptions=True)
     assert sum(isinstance(one, Conflict) for one in answers) == 1
-    assert register.emergencies.known()[opened.name] in answers
+    assert access.emergencies.known()[opened.name] in answers
 
 
 async def test_grant_stays_when_it_is_given_again_during_a_sweep(clinic: Clinic, monkeypatch) -> None:
@@ -111,10 +111,10 @@ async def test_grant_stays_when_it_is_given_again_during_a_sweep(clinic: Clinic,
 
     async def each():
         monkeypatch.undo()
-        async for found in clinic.register.grants.each():
+        async for found in clinic.access.grants.each():
             await clinic.grant(60)
             yield found
 
-    monkeypatch.setattr(clinic.register.grants, "each", each)
-    await clinic.register.sweep()
-    assert len(clinic.register.grants.known()) == 1
+    monkeypatch.setattr(clinic.access.grants, "each", each)
+    await clinic.access.sweep()
+    assert len(clinic.access.grants.known()) == 1

@@ -11,12 +11,12 @@ import pytest
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import Outcome
 from dwd.base.formats.compliance import CheckId, Framework, Scope
+from dwd.features.audit.recording.hook.jobs import record_job_first
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import set_schedule
 from dwd.features.compliance.enforcement.core.grants import GrantRole
-from dwd.features.compliance.enforcement.safeguards import record_job_first
 from dwd.meta.core.control.job_rows import arguments_of
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.pb.admin.v1 import backups_pb2, conflicts_pb2, drills_pb2, jobs_pb2, keys_pb2

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -26,7 +27,6 @@ from dwd.features.backup.capture.policy_cursors import PolicyCursor, policy_curs
 from dwd.features.backup.catalogue.entries import Outcome, Policy, Run, VerifyResult, policies, verify_results
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import set_schedule
-from dwd.features.compliance.enforcement.api.self_test import SelfTestInvoker
 from dwd.features.compliance.enforcement.checks.access import AccessChecks
 from dwd.features.compliance.enforcement.checks.audit_log import AuditChecks
 from dwd.features.compliance.enforcement.checks.continuity import ContinuityChecks
@@ -40,7 +40,7 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.documents import keep_document
 from dwd.objects.values import ListRequest
 from tests.fakes.meta_nodes import CLOCK, soon
-from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, wish
+from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, spec
 
 SelfTest = Callable[[Scope], Awaitable[str]]
 known_verbs()  # loads the messages of all services, as a daemon does
@@ -55,8 +55,9 @@ async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bo
     options = GatewayOptions(port=0, tls=context, plain_too=plain_too)
     server = S3Server(clinic.objects, credentials, CLOCK, options, middleware=clinic.middleware)
     port = await server.start()
-    clinic.canary.admin_door = SelfTestInvoker(clinic.middleware, ())
-    clinic.canary.s3_door = S3Endpoint(address=f"127.0.0.1:{port}", region=options.region, pin=pin if tls else None)
+    clinic.canary.endpoint = S3Endpoint(
+        address=AsyncMock(return_value=f"127.0.0.1:{port}"), region=options.region, pin=pin if tls else None
+    )
     try:
         with install_audit_hook(clinic.middleware, clinic.trail, clinic.meta.view, clinic.clock, lambda: Limit.NONE):
             yield
@@ -71,9 +72,9 @@ def checks_of(clinic: Clinic) -> tuple[AccessChecks, DataChecks, AuditChecks]:
             view=view,
             clock=clock,
             canary=canary,
-            register=clinic.register,
+            access=clinic.access,
             sessions=clinic.sessions,
-            rehearsal=nullcontext,
+            lockout_trial=nullcontext,
         ),
         DataChecks(view=view, objects=clinic.dr.objects, canary=canary),
         AuditChecks(
@@ -81,7 +82,7 @@ def checks_of(clinic: Clinic) -> tuple[AccessChecks, DataChecks, AuditChecks]:
             clock=clock,
             canary=canary,
             middleware=clinic.middleware,
-            trail=trail,
+            audit=trail,
             reader=trail,
             watch=clinic.watch,
         ),
@@ -101,7 +102,7 @@ async def test_self_tests_pass_and_fail_with_the_enforcer_and_leave_nothing(clin
             with pytest.raises(NotRefused):
                 await attempt(PHI)
     assert not (await clinic.objects.list(OWNER, ListRequest(bucket="phi"), deadline=soon())).objects
-    assert not any((clinic.canary.keys, clinic.register.canary_holders, clinic.register.canary_grant))
+    assert not any((clinic.canary.keys, clinic.access.canary_holders, clinic.access.canary_grant))
     assert clinic.middleware.screens + clinic.middleware.checks == []
     assert all("self-test" in act.detail for act in clinic.trail.acts)
 
@@ -127,7 +128,7 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
         None
     ] * 4
     await clinic.objects.access.set_public_access_block(OWNER, "phi", None, deadline=soon())
-    await clinic.register.break_glass(wish(reason="the patient is in surgery"), 1)
+    await clinic.access.break_glass(spec(reason="the patient is in surgery"), 1)
     clinic.clock.advance(1 + REVIEW_MS / 1000)
     clinic.trail.quorum = False
     continuity = ContinuityChecks(dr=clinic.dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
@@ -155,7 +156,6 @@ async def test_merge_hook_from_before_the_framework_is_an_open_door(clinic: Clin
 async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_date(clinic: Clinic) -> None:
     dr, scope, now = clinic.dr, Scope(framework=Framework.ISO27001, bucket="phi"), clinic.clock.unix_ms()
     await clinic.enable(scope)
-    clinic.canary.admin_door = SelfTestInvoker(clinic.middleware, ())
     checks = ContinuityChecks(dr=dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
 
     async def lacking() -> str:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import math
 
 from dwd.base.formats.compliance import CheckId
+from dwd.features.compliance.startup import logoff_seconds
 from dwd.net.middleware.request import Effect, Interface
 from tests.unit.features.compliance.enforcement.conftest import Clinic, by_jane, by_operator
 
 
 async def test_idle_session_ends_on_every_node_until_its_operator_signs_in(clinic: Clinic) -> None:
-    assert clinic.sessions.logoff_seconds() == math.inf
+    assert logoff_seconds(clinic) == math.inf
     await clinic.enable()
-    assert clinic.sessions.logoff_seconds() == 900
+    assert logoff_seconds(clinic) == 900
     for _ in range(3):
         assert not await clinic.refused(by_operator())
         await clinic.sessions.work()

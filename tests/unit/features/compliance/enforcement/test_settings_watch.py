@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.classification.crypto import KeyAges
-from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks
+from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks, own_violations
 from dwd.features.compliance.enforcement.core.baseline import Baseline
-from dwd.features.compliance.enforcement.settings_watch import BROKEN, KIND, MENDED, MENDED_SECONDS, SettingsWatch
+from dwd.features.compliance.enforcement.repairs import REPAIR_REPORTED_SECONDS
+from dwd.features.compliance.enforcement.settings_watch import BROKEN, KIND, REPAIRED
 from dwd.meta.records import Records
 from dwd.net.pki.renewal import Life
 from tests.fakes.meta_group import CLUSTER
@@ -47,13 +50,13 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
 
 async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybody_looked(clinic: Clinic) -> None:
     await clinic.enable()
-    clinic.watch.found_wrong(CONTROL_GROUP, "rows of table jobs are not what was written")
+    clinic.repairs.found_wrong(CONTROL_GROUP, "rows of table jobs are not what was written")
     assert not clinic.watch.drift()
-    clinic.watch.found_wrong(CONTROL_GROUP, "rows of table settings are not what was written")
+    clinic.repairs.found_wrong(CONTROL_GROUP, "rows of table settings are not what was written")
     await clinic.watch.work()
-    assert MENDED in clinic.watch.drift()
+    assert REPAIRED in clinic.watch.drift()
     assert clinic.meta.view.has_records("compliance.drift")
-    clinic.clock.advance(MENDED_SECONDS)
+    clinic.clock.advance(REPAIR_REPORTED_SECONDS)
     assert not clinic.watch.drift()
 
 
@@ -85,9 +88,8 @@ async def test_weak_cryptography_of_another_node_violates_the_checks(clinic: Cli
         )
 
     meta, clock = clinic.meta, clinic.clock
-    own = SettingsWatch(node=NodeId(2), meta=meta, clock=clock, ring=clinic.dr.ring, names=())
+    own = clinic.watch_of(NodeId(2))
     leader = checks(weak=False)
     for weak in (True, False):
-        clinic.watch.own_violations = checks(weak=weak).own_violations
-        await clinic.watch.work()
+        await clinic.watch_of(NodeId(1), partial(own_violations, checks(weak=weak).ages, signature_v2=weak)).work()
         assert [bool(await probe(PHI)) for probe in (leader.weak_signatures, leader.old_keys)] == [weak, weak]

@@ -39,9 +39,9 @@ async def test_time_line_has_its_events_and_warnings_and_ends_when_it_is_closed(
     assert {one.text for one in (await incidents.show(made.id))[1].events} == {"before", "a warning"}
     await incidents.change(made.id, Change(status=CLOSED, cause="a fuse"), by="bob")
     await happen(meta, "afterwards", "node/n3")
-    closed, story = await incidents.show(made.id)
-    assert (closed.cause, closed.owner, [one.by for one in story.notes]) == ("a fuse", "ann", ["ann", "bob"])
-    assert {one.text for one in story.events} == {"before", "a warning"}
+    closed, timeline = await incidents.show(made.id)
+    assert (closed.cause, closed.owner, [one.by for one in timeline.notes]) == ("a fuse", "ann", ["ann", "bob"])
+    assert {one.text for one in timeline.events} == {"before", "a warning"}
     assert await incidents.latest(9, closed=False) == ([], False)
     assert await incidents.latest(9, closed=True) == ([closed], False)
 
@@ -106,7 +106,9 @@ def test_fullest_story_fits_a_record() -> None:
     wide = "\N{MUSICAL SYMBOL G CLEF}"
     event = TimelineEntry(unix_ms=2**50, text=wide * events.TEXT_CHARACTERS_MAX, by=wide * events.BY_CHARACTERS_MAX)
     note = replace(event, text=wide * (rules.TEXT_CHARACTERS_MAX + 2 * events.SUBJECT_CHARACTERS_MAX))
-    story = Timeline(about=("s" * events.SUBJECT_CHARACTERS_MAX,) * rules.SUBJECTS_MAX, notes=(note,) * rules.NOTES_MAX)
-    story = rules.with_events(story, (replace(event, event=f"e{number}") for number in range(500)))
-    assert story.more_events
-    assert len(to_json(story)) < BLOB_BYTES_MAX - 20_000
+    timeline = Timeline(
+        about=("s" * events.SUBJECT_CHARACTERS_MAX,) * rules.SUBJECTS_MAX, notes=(note,) * rules.NOTES_MAX
+    )
+    timeline = rules.with_events(timeline, (replace(event, event=f"e{number}") for number in range(500)))
+    assert timeline.more_events
+    assert len(to_json(timeline)) < BLOB_BYTES_MAX - 20_000

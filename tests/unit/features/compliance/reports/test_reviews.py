@@ -45,8 +45,8 @@ SCOPE = Scope(framework=Framework.SOC2)
 class Desk:
     def __init__(self, meta: MetaClient, clock: ManualClock) -> None:
         self.meta, self.clock, self.trail = meta, clock, MemoryAuditLog()
-        self.register = GrantStore(meta=meta, clock=clock, ring=new_keyring())
-        holders = Holders(meta, clock, self.register, partial(scopes.scope_of, meta.view))
+        self.access = GrantStore(meta=meta, clock=clock, ring=new_keyring())
+        holders = Holders(meta, clock, self.access, partial(scopes.scope_of, meta.view))
         self.reviews = Reviews(meta, clock, self.trail, holders)
         self.watch = ReviewWatch(self.reviews, meta, clock, CLUSTER)
 
@@ -208,10 +208,10 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     policy = json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()
     await desk.meta.set_bucket_document("charts", POLICY, policy, fenced=False, deadline=soon())
     await desk.do(CreateAccessKey(access_key="K1", user="alice", sealed_secret=b"s"))
-    await desk.register.assign("K1", "dr.ann", None, by="")
+    await desk.access.assign("K1", "dr.ann", None, by="")
     role, purpose = GrantRole.READER, Purpose.TREATMENT
-    wish = Grant(id="", bucket="charts", bucket_created=0, person="dr.ann", role=role, purpose=purpose)
-    await desk.register.grant(wish, 0)
+    spec = Grant(id="", bucket="charts", bucket_created=0, person="dr.ann", role=role, purpose=purpose)
+    await desk.access.grant(spec, 0)
     rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
     assert rights["user/root"] == ("admin of all buckets", "owns charts")
     assert rights["user/alice"] == (

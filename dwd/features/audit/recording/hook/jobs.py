@@ -1,0 +1,41 @@
+"""Tells which objects a job reaches, and records its start before it does."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterator, Mapping
+from typing import Any
+
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Audit, Effect, Request
+
+_DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
+
+
+def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
+    """Makes the start of a job durable in the trail before it reads, writes or deletes in a strict bucket.
+
+    That is the only record of those accesses. Raises Unavailable audit.unavailable.
+    """
+    if request.action != "Jobs/StartJob" or middleware.witness is None:
+        return None
+    message: Any = request.message
+    buckets = {bucket for _, bucket, _ in job_accesses(message.kind, message.arguments)}
+    if message.kind == "bucket.mirror":
+        buckets.add(message.arguments.get("here", ""))
+    parts = [request.part(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
+    is_strict = any(demand(part) is Audit.STRICT for part in parts for demand in middleware.demands)
+    return middleware.witness.begin(request) if is_strict else None
+
+
+def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
+    """Yields what a job does for its starter, with the bucket and the prefix. A restore needs no grant."""
+    if kind == "bucket.copy":
+        for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
+            bucket, _, prefix = arguments.get(end, "").partition("/")
+            yield effect, bucket, prefix
+    elif kind == "bucket.import" or (kind == "bucket.mirror" and arguments.get("outward", "no") == "no"):
+        yield Effect.WRITE, arguments.get("here", ""), arguments.get("prefix", "")
+        if arguments.get("delete", "no") != "no":
+            yield Effect.DELETE, arguments.get("here", ""), arguments.get("prefix", "")
+    elif kind in _DELETING:
+        yield Effect.DELETE, arguments.get("bucket", ""), arguments.get("prefix", "")

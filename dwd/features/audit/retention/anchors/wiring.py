@@ -1,0 +1,58 @@
+"""Builds the anchors of the audit log. It is loaded once there is one, or when the audit API is used."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.units import years_seconds
+from dwd.features.audit.recording.metrics import ANCHOR_BEHIND
+from dwd.features.audit.retention.anchors.ports import Anchor, AnchorKind, AnchorRow, log_name
+from dwd.features.audit.retention.anchors.region import RegionAnchor
+from dwd.features.audit.retention.anchors.registry import Anchors
+from dwd.features.audit.retention.anchors.remote import RemoteAnchor
+from dwd.features.audit.retention.anchors.timestamp import TimestampAnchor
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext, per_node
+from dwd.objects.transfer.remotes import Remotes
+
+
+@per_node
+def anchors_of(context: FeatureContext) -> Anchors:
+    meta, clock, retention = context.meta, context.clock, retention_context(context)
+    archive, reader = retention.archive, retention.history.reader
+
+    def locked_until() -> int:
+        return clock.unix_ms() + 1000 * years_seconds(archive.years())
+
+    def opened(name: str, row: AnchorRow) -> Anchor:
+        match row.kind:
+            case AnchorKind.REGION:
+                return RegionAnchor(
+                    name=row.place,
+                    view=meta.view,
+                    links=context.regions.links,
+                    reader=reader,
+                    clock=clock,
+                    restarts=row.restarts,
+                )
+            case AnchorKind.REMOTE:
+                return RemoteAnchor(
+                    place=row.place,
+                    cluster=context.cluster,
+                    remotes=context.get(Remotes),
+                    locked_until=locked_until,
+                    restarts=row.restarts,
+                )
+            case AnchorKind.TIMESTAMP:
+                # An earlier anchor of this name may have had another authority.
+                folder = log_name(f"stamps/{name}-{row.added_ms}", row.restarts) + "/"
+                return TimestampAnchor(url=row.place, authority=row.authority, folder=folder, archive=archive)
+            case _:
+                assert_never(row.kind)
+
+    return Anchors(meta=meta, reader=reader, clock=clock, opened=opened, years=archive.years)
+
+
+def workers(context: FeatureContext) -> tuple[Anchors]:
+    context.stack.callback(ANCHOR_BEHIND.watch(anchors_of(context).behind))
+    return (anchors_of(context),)

@@ -1,0 +1,27 @@
+"""Notes repairs of the settings from the start of a node on, so before `SettingsWatch` is loaded."""
+
+from __future__ import annotations
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.features.context import per_node
+
+REPAIR_REPORTED_SECONDS = 15 * 60
+"""The other replicas repair the rows within seconds, so nobody would learn of a repair otherwise."""
+
+
+class SettingsRepairs:
+    """Remembers that a scan found other settings in this node's replica than were written."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._until_ms = clock, 0
+
+    def found_wrong(self, group: GroupId, why: str) -> None:
+        if group == CONTROL_GROUP and "table settings " in why:
+            self._until_ms = self._clock.unix_ms() + REPAIR_REPORTED_SECONDS * 1000
+
+    def is_recent(self) -> bool:
+        return self._clock.unix_ms() < self._until_ms
+
+
+settings_repairs = per_node(lambda context: SettingsRepairs(context.clock))

@@ -1,0 +1,80 @@
+"""The settings and the input field of compliance. `dwd.base.settings.frameworks` has those that enable frameworks."""
+
+from __future__ import annotations
+
+import re
+
+from dwd.base.settings.declaration import Level, Setting
+from dwd.base.settings.kinds import Duration, Kind, OrWord, Whole
+from dwd.base.units import DAY_SECONDS
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.base.validation.rules import form, length
+
+ALLOWED_MAX = 100
+_MASKED = re.compile(r"\d{6}\*{4,9}(?:\d{4}|\*{4})")
+
+
+class MaskedNumbers(Kind[tuple[str, ...]]):
+    """A list of card numbers as refusals show them. Whole numbers are not taken, for settings are no secret."""
+
+    @property
+    def allowed(self) -> str:
+        return f"up to {ALLOWED_MAX} masked numbers with commas, such as 411111******1111,490000**********"
+
+    def parse(self, text: str) -> tuple[str, ...]:
+        numbers = tuple(one.strip() for one in text.split(","))
+        if len(numbers) > ALLOWED_MAX or not all(map(_MASKED.fullmatch, numbers)):
+            raise ValueError
+        return numbers
+
+    def store(self, value: tuple[str, ...]) -> str:
+        return ",".join(value)
+
+
+DETECT_PERCENT = Setting(
+    name="classes.detect_percent",
+    kind=Whole(least=0, most=100, unit="percent"),
+    default=0,
+    per=Level.BUCKET,
+    affects="The detectors look at the first 64 KiB of this share of the writes, and propose data classes. "
+    "They refuse nothing and classify nothing: see `dwctl compliance proposal list`.",
+)
+ALLOWED_NUMBERS = Setting(
+    name="classes.allowed_numbers",
+    kind=OrWord(MaskedNumbers(), "none"),
+    default=None,
+    per=Level.BUCKET,
+    affects="Numbers that look like these are not taken for card numbers on write, such as test cards or ids of your "
+    "own. A star stands for any digit. Logs and errors mask them all the same.",
+)
+LOGOFF = Setting(
+    name="compliance.logoff",
+    kind=Duration(least=5, most=900),
+    default=900,
+    affects="While HIPAA or PCI-DSS is enabled anywhere, the session of an operator, a token or a browser ends after "
+    "it was idle for so long. It can only be shortened.",
+)
+REVIEW_INTERVAL = Setting(
+    name="compliance.review_interval",
+    kind=Duration(least=DAY_SECONDS, most=180 * DAY_SECONDS),
+    default=90 * DAY_SECONDS,
+    affects="The check access.review is violated when no access review has been finished for so long.",
+)
+INCIDENT_SILENCE = Setting(
+    name="compliance.incident_silence",
+    kind=Duration(least=60, most=30 * DAY_SECONDS),
+    default=7 * DAY_SECONDS,
+    affects="The check operations.incidents is violated when an open incident has had no update for so long.",
+)
+PERSON = declare(
+    TextField(
+        name="compliance.person",
+        about="The name of a person who holds keys and grants. An operator is the person of the same name.",
+        rules=(
+            length(1, NAME_CHARACTERS_MAX + 1),
+            form("a-z, 0-9, dot, dash, underscore and @, the first a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
+        ),
+        refusal=Refusal(code="compliance.bad_person"),
+    )
+)

@@ -1,0 +1,113 @@
+"""Installs what applies from a node's first request on, and loads the rest of compliance when it is needed.
+
+Invariant: while a framework is enabled, no request and no job goes on before the enforcer is loaded.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from dwd.api.config import S3, SignatureV2
+from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.recording.context import AuditContext
+from dwd.features.compliance import metrics
+from dwd.features.compliance.classification.audit_levels import required_level
+from dwd.features.compliance.enforcement.ended_protections import EndedProtections
+from dwd.features.compliance.enforcement.guards import refuse_signature_v2, switches_of
+from dwd.features.compliance.enforcement.repairs import settings_repairs
+from dwd.features.compliance.settings import LOGOFF
+from dwd.features.compliance.usage import is_in_use, key_ages
+from dwd.features.context import FeatureContext
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.state_check import StateChecker
+from dwd.net.middleware.request import Request
+from dwd.runtime import lazy
+from dwd.runtime.observability.metrics import Reading
+from dwd.runtime.worker import Worker
+
+if TYPE_CHECKING:
+    from dwd.features.compliance.wiring import ComplianceContext
+
+COMPLIANCE = "dwd.features.compliance.wiring:compliance_context"
+
+
+async def start(context: FeatureContext) -> None:
+    view, middleware, ages = context.meta.view, context.middleware, key_ages(context)
+    middleware.demands.append(partial(required_level, view))
+    if context.get(S3).signature_v2 is SignatureV2.AUTO:
+        middleware.checks.append(partial(refuse_signature_v2, view))
+    middleware.checks.append(partial(_enforce, context))
+    middleware.checks.append(
+        lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(view).guard(request.bucket) else None
+    )
+    context.get(JobRunner).missing_right = partial(_missing_grant, context)
+    context.get(StateChecker).on_wrong.append(settings_repairs(context).found_wrong)
+    export_gauges(context)
+    if view.topology_or_none() is not None and is_in_use(context):
+        await context.build(COMPLIANCE)
+
+
+def export_gauges(context: FeatureContext) -> None:
+    context.stack.callback(metrics.VIOLATED.watch(partial(_violated, context)))
+    context.stack.callback(metrics.UNREVIEWED.watch(partial(_unreviewed, context)))
+
+
+async def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    compliance: ComplianceContext = await context.build(COMPLIANCE)
+    return compliance.sessions, compliance.watch, compliance.worker
+
+
+def ended_protections(context: FeatureContext) -> tuple[Worker, ...]:
+    return (EndedProtections(meta=context.meta, clock=context.clock, audit=context.get(AuditContext).recorder),)
+
+
+def logoff_seconds(context: FeatureContext) -> float:
+    """Returns how long a session may be idle, which is forever while no framework asks for a limit."""
+    view = context.meta.view
+    return LOGOFF.of(view.topology()) if CheckId.LOGOFF in switches_of(view).anywhere else math.inf
+
+
+def _loaded(context: FeatureContext) -> ComplianceContext | None:
+    return context.components.get(COMPLIANCE)
+
+
+def _enforce(context: FeatureContext, request: Request) -> Awaitable[None] | None:
+    if compliance := _loaded(context):
+        return compliance.enforcer.check(request)
+    return _load_and_enforce(context, request) if switches_of(context.meta.view).scopes else None
+
+
+async def _load_and_enforce(context: FeatureContext, request: Request) -> None:
+    await context.build(COMPLIANCE)
+    if (waiting := _enforce(context, request)) is not None:
+        await waiting
+
+
+def _missing_grant(context: FeatureContext, job: JobRow) -> str:
+    if CheckId.PURPOSE not in switches_of(context.meta.view).anywhere:
+        return ""
+    compliance: ComplianceContext = lazy.load_now(COMPLIANCE)(context)  # the job runner cannot wait here
+    return compliance.safeguards.missing_grant(job)
+
+
+def _violated(context: FeatureContext) -> Reading:
+    if not _leads(context):
+        return []
+    counts = compliance.worker.violations if (compliance := _loaded(context)) else {}
+    return [(sum(counts[at] for at in counts if at.framework is one), {"framework": one.value}) for one in Framework]
+
+
+def _unreviewed(context: FeatureContext) -> Reading:
+    if not _leads(context):
+        return []
+    uses = compliance.access.emergencies.known() if (compliance := _loaded(context)) else {}
+    return sum(one.review is None for one in uses.values())
+
+
+def _leads(context: FeatureContext) -> bool:
+    return context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None

@@ -1,0 +1,15 @@
+"""The gauges of scans. Every node declares them, also one without a source of advisories."""
+
+from __future__ import annotations
+
+from dwd.runtime.observability.metrics import Audience, gauge
+
+FAILING = gauge(
+    "dwd.advisories.failing",
+    "Known vulnerabilities in what this node runs that reach its threshold and are not ignored",
+    "{finding}",
+    needed_by=Audience.ON_CALL,
+)
+UNKNOWN = gauge(
+    "dwd.advisories.unknown", "1 while this node's scan of itself is incomplete or overdue", needed_by=Audience.ON_CALL
+)
