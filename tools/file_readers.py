@@ -28,8 +28,8 @@ ALLOWED = {
         dwd/features/upgrade/offline/images.py dwd/features/upgrade/slots/examiner.py
         dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
         dwd/features/upgrade/slots/release_directory.py:locked dwd/features/upgrade/slots/release_directory.py:origin
-        dwd/net/pki/identity.py dwd/node/devices.py dwd/node/initialise.py dwd/node/join.py dwd/node/pod.py
-        dwd/node/quickstart.py dwd/node/starts.py dwd/raft/snapshots/ dwd/testing/
+        dwd/net/pki/identity.py dwd/node/blocks/devices.py dwd/node/setup/initialise.py dwd/node/setup/join.py dwd/node/setup/pod.py
+        dwd/node/setup/quickstart.py dwd/node/data_dir/starts.py dwd/raft/snapshots/ dwd/testing/
     """,
 }
 """The folders, modules and functions that may, by their reason."""

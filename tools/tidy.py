@@ -35,7 +35,7 @@ WITH_FINDER = ("dwd/__init__.py", "dwctl/__init__.py")
 """They install the finder of former module paths."""
 FOR_TESTS = "dwd/testing/"
 """The package that holds the fakes of ports: tests are their users, and count as such."""
-PRINTING = ("dwctl/output.py", "dwd/node/cli")
+PRINTING = ("dwctl/output.py", "dwd/node/cli.py", "dwd/node/commands/")
 """Where printing is the job."""
 
 # Put together from pieces, so that this file and its test do not match themselves.

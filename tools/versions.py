@@ -9,7 +9,7 @@ from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.meta.core.command_versions import SINCE
 from dwd.net.rpc.wire_versions import WIRE
-from dwd.node.formats import FORMATS, MIGRATIONS
+from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
 
 COLUMNS = 120
 HEAD = f"""\

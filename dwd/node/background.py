@@ -51,23 +51,23 @@ from dwd.meta.workers.scan import SCAN_PACE, ScanWorker
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.meta.workers.version import VersionWorker
 from dwd.net.discovery.finder import Finder
-from dwd.node.announce import AnnounceWorker
-from dwd.node.block_owner import MetaBlockOwner
-from dwd.node.block_reports import NodeBlockReports
+from dwd.node.blocks.control_topology import ControlTopology
+from dwd.node.blocks.healing import follow_pace, open_healing, scrub_days, scrub_worker
+from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
+from dwd.node.blocks.owner import MetaBlockOwner
+from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
+from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.context import NodeContext
-from dwd.node.control_topology import ControlTopology
-from dwd.node.discovery import discovery_worker
-from dwd.node.healing import follow_pace, open_healing, scrub_days, scrub_worker
+from dwd.node.identity.renewal import certificate_worker
 from dwd.node.job_runner import is_finalizing, job_runner
-from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
+from dwd.node.membership.announce import AnnounceWorker
+from dwd.node.membership.discovery import discovery_worker
+from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.object_workers import lifecycle_workers, notification_workers
 from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
-from dwd.node.remote_tiers import open_remotes, tiers_on
-from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
-from dwd.node.renewal import certificate_worker
 from dwd.node.sharding import shard_context
 from dwd.node.storage import Storage
 from dwd.node.survival import failover_context, survival_context

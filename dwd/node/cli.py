@@ -1,4 +1,4 @@
-"""The `dwd` command. The modules `cli_*` beside it hold more of its verbs.
+"""The `dwd` command. `commands` holds more of its verbs.
 
 Heavy parts are imported by the command that needs them.
 """
@@ -24,15 +24,15 @@ from dwd.base.escaping import accept_any_character, shell_word
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
-from dwd.node import cli_slot
-from dwd.node.cli_formats import about, examine, migrate, trial
-from dwd.node.cli_io import ConfigOption, JsonFlag, refusing_bad_values, say
-from dwd.node.cli_pod import pod
-from dwd.node.cli_quickstart import quickstart
+from dwd.node.commands import slot
+from dwd.node.commands.common import ConfigOption, JsonFlag, refusing_bad_values, say
+from dwd.node.commands.formats import about, examine, migrate, trial
+from dwd.node.commands.pod import pod
+from dwd.node.commands.quickstart import quickstart
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
-    from dwd.node.initialise import Initialised
+    from dwd.node.setup.initialise import Initialised
 
 app = typer.Typer(
     name="dwd",
@@ -47,7 +47,7 @@ app.command()(about)
 app.command()(trial)
 app.command()(examine)
 app.command()(migrate)
-app.add_typer(cli_slot.app)
+app.add_typer(slot.app)
 app.add_typer(pod)
 
 
@@ -90,7 +90,7 @@ def init(
     """Create a cluster: its id, certificate authority, first operator and first access key. Starts nothing."""
     with importing():
         from dwd.node.config.load import load
-        from dwd.node.initialise import initialise
+        from dwd.node.setup.initialise import initialise
         from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
@@ -99,7 +99,7 @@ def init(
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
     if from_backup or identity or any(options.values()):
         from dwd.base.instants import interpretation, restore_point
-        from dwd.node.from_backup import restore_order
+        from dwd.node.setup.from_backup import restore_order
 
         options["at"] = restore_point(at, SystemClock().unix_ms())
         if note := interpretation("--at", at, options["at"]):
@@ -151,7 +151,7 @@ def join(
     with importing():
         from dwd.base.ids import hex_id
         from dwd.node.config.load import load
-        from dwd.node.join import join as join_cluster
+        from dwd.node.setup.join import join as join_cluster
         from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
@@ -205,8 +205,8 @@ def recover(
 
     from dwd.base.ids import hex_id
     from dwd.node.config.load import load
-    from dwd.node.ownership import become_owner
-    from dwd.node.recover_identity import recover_identity
+    from dwd.node.data_dir.ownership import become_owner
+    from dwd.node.identity.recover_identity import recover_identity
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
@@ -243,7 +243,7 @@ def operator_issue(
     Run it on a node as root or as the daemon's user: it proves itself with the node's key.
     """
     from dwd.node.config.load import load
-    from dwd.node.operator_issue import issue
+    from dwd.node.identity.operator_issue import issue
     from dwd.runtime.clock import SystemClock
 
     settings = load(config, os.environ)
@@ -259,10 +259,10 @@ def operator_issue(
 @app.command("check-config")
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Say everything that is wrong with the settings and with what they point at; exit 2 if anything is."""
-    from dwd.node.check import faults_of
     from dwd.node.config.descriptors import described, fd_budget
     from dwd.node.config.faults import refuse
     from dwd.node.config.load import load_with_faults
+    from dwd.node.setup.check import faults_of
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 

@@ -14,11 +14,11 @@ from dwd.net.pki import identity as identities
 from dwd.net.pki.identity import Identity
 from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.settings import Settings
-from dwd.node.paths import DataClaim, claim_data, paths_of
+from dwd.node.data_dir.paths import DataClaim, claim_data, paths_of
+from dwd.node.data_dir.starts import StartTokens
+from dwd.node.identity.recoveries import tell as tell_recoveries
+from dwd.node.membership.removal import require_not_removed
 from dwd.node.ports import Ports
-from dwd.node.recoveries import tell as tell_recoveries
-from dwd.node.removal import require_not_removed
-from dwd.node.starts import StartTokens
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.config.fd_budget import FdBudget

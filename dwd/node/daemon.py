@@ -18,22 +18,22 @@ import structlog
 
 from dwd.base.ids import hex_id
 from dwd.node.background import Background
-from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
 from dwd.node.collector import MetricsPush, tracing_to_collector
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext, load_context
+from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import running_workers
 from dwd.node.features import FEATURES
-from dwd.node.initialise import load_bootstrap
-from dwd.node.listeners import Listeners
+from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.ports import Ports
-from dwd.node.recoveries import audit as audit_recovery
-from dwd.node.shutdown import GracefulShutdown
+from dwd.node.serving.listeners import Listeners
+from dwd.node.serving.shutdown import GracefulShutdown
+from dwd.node.setup.bootstrap import found_groups, propose_cluster, raise_versions
+from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
 from dwd.node.upgrade.offline import migrated
-from dwd.node.version_guard import guard_version
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
 from dwd.runtime.tasks import Tasks

@@ -18,8 +18,8 @@ from dwd.node.gateway_workers.daemon.pool import WorkerPool
 from dwd.node.installation import installation_of, s3_listener
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.node.readiness import health_of
-from dwd.node.shutdown import GracefulShutdown
+from dwd.node.serving.readiness import health_of
+from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.runtime.config.sections import Section
 from dwd.runtime.loop_lag import LoopLag
 

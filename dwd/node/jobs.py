@@ -25,8 +25,8 @@ from dwd.cluster.sharding.resharding import Steps
 from dwd.cluster.sharding.split import SplitKind
 from dwd.features.context import FeatureContext
 from dwd.meta.jobs.kinds import JobKind
-from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
-from dwd.node.keyring_job import RotateKind
+from dwd.node.identity.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
+from dwd.node.identity.keyring_job import RotateKind
 from dwd.objects.bulk_delete.job import emptying_kinds
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.copy_job import CopyKind

@@ -24,11 +24,11 @@ from dwd.net.rpc.channels import Channels, Directory
 from dwd.net.rpc.routes.service import RoutingService
 from dwd.net.rpc.routes.table import Route, Routes
 from dwd.net.rpc.server import RpcServer
-from dwd.node.certificate import NodeCertificate
 from dwd.node.context import NodeContext
-from dwd.node.data_marker import read_marker
-from dwd.node.directory import Membership
-from dwd.node.paths import load_peers, save_peers
+from dwd.node.data_dir.data_marker import read_marker
+from dwd.node.data_dir.paths import load_peers, save_peers
+from dwd.node.identity.certificate import NodeCertificate
+from dwd.node.membership.directory import Membership
 from dwd.runtime.observability.metrics import Audience, gauge
 
 OPERATORS_LEFT = gauge(

@@ -13,8 +13,8 @@ from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
 from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.meta.client import MetaClient
+from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.context import ProcessContext
-from dwd.node.control_topology import ControlTopology
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
 from dwd.objects.context import Context

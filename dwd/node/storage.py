@@ -14,9 +14,9 @@ from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
+from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.blocks.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.node.context import NodeContext
-from dwd.node.device_monitor import DeviceMonitor
-from dwd.node.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool

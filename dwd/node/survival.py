@@ -16,8 +16,8 @@ from dwd.cluster.survival.autopilot import Autopilot
 from dwd.cluster.survival.maintenance import Maintenance
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.rpc.leaderships import GrpcLeaderships
+from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.context import NodeContext
-from dwd.node.control_topology import ControlTopology
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 

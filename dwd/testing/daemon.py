@@ -19,7 +19,7 @@ import typer
 
 from dwd.features.alerting.rules.table import RuleSource
 from dwd.node.cli import main
-from dwd.node.cli_io import ConfigOption
+from dwd.node.commands.common import ConfigOption
 from dwd.runtime.importing import importing
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, no_args_is_help=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.ports import Disk, Ports
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import UndoLog

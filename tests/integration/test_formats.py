@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from dwd.base.releases import THIS, THIS_SERIES
-from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.os_files import OsFiles
 from perf.upgrade.wheels import COMMITS, FIRST, ROOT, TAGGED, export_commit
 from tests.golden import nodes as golden

@@ -142,7 +142,7 @@ BUILT_IN_SERVICES = (
     Service(
         name="Console",
         proto="console",
-        build="dwd.node.console:console_servicer",
+        build="dwd.node.serving.console:console_servicer",
         access={"CreateLink": Access(roles=EVERYBODY, without_control=True, effect=Effect.ADMIN)},
     ),
     Service(

@@ -44,7 +44,7 @@ from dwd.net.pki.renewal import BACKDATE
 AUTHORITY_DAYS = 7300
 NODE_LIFE = timedelta(days=90)
 """How long a node's certificate lasts where its settings say nothing; the node renews it by itself
-(dwd.node.certificate)."""
+(dwd.node.identity.certificate)."""
 OPERATOR_LIFE = timedelta(days=30)
 """How long an operator's certificate lasts; dwctl renews it by itself."""
 JOIN_MINUTES_MAX = 7 * 24 * 60

@@ -19,8 +19,8 @@ from dwd.features.upgrade.slots.rpc.client import SupervisorClient
 from dwd.net.pki import identity as identities
 from dwd.net.rpc.channels import Channels
 from dwd.node.config.settings import Settings
-from dwd.node.data_marker import read_marker
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.data_marker import read_marker
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.upgrade.examination import examiner_of
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles

@@ -14,9 +14,9 @@ from dwd.features.upgrade.offline.images import imaging
 from dwd.features.upgrade.offline.migrator import Direction, Migrator, Run
 from dwd.node.config.load import load_with_former_names
 from dwd.node.config.settings import Settings
-from dwd.node.data_marker import DataMarker, read_marker
-from dwd.node.ownership import become_owner, caller
-from dwd.node.paths import claim_data, paths_of
+from dwd.node.data_dir.data_marker import DataMarker, read_marker
+from dwd.node.data_dir.ownership import become_owner, caller
+from dwd.node.data_dir.paths import claim_data, paths_of
 from dwd.node.upgrade.offline import migrator_of, stores_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles

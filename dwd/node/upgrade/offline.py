@@ -21,8 +21,8 @@ from dwd.features.upgrade.offline.images import sweep
 from dwd.features.upgrade.offline.migrator import Direction, Migrator, Store
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
-from dwd.node.data_marker import read_marker
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.data_marker import read_marker
+from dwd.node.data_dir.paths import paths_of
 from dwd.runtime.files import Files
 
 _log = structlog.get_logger("dwd.node")

@@ -10,7 +10,7 @@ from dwd.features.upgrade.slots.core.activation import ActivationRecord, Activat
 from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.paths import paths_of
 from dwd.runtime.processes import lock_holder
 
 

@@ -29,7 +29,7 @@ from dwd.net.rpc.server import RpcServer
 from dwd.node import standby
 from dwd.node.config.faults import refuse
 from dwd.node.config.settings import Settings
-from dwd.node.paths import load_peers, paths_of
+from dwd.node.data_dir.paths import load_peers, paths_of
 from dwd.node.upgrade.examination import clashes, examiner_of
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import LogFormat

@@ -29,10 +29,10 @@ from dwd.meta.store.generations import DATABASE, Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.net.keys.keyring import decrypt_keyring
 from dwd.net.pki import identity as identities
-from dwd.node import data_marker
 from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
-from dwd.node.paths import check_owner, paths_of
+from dwd.node.data_dir import data_marker
+from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.node.upgrade.offline import migrator_of, stores_of
 from dwd.raft.core.types import EntryKind
 from dwd.raft.log.bounds import SEGMENT_BYTES

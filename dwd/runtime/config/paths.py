@@ -10,11 +10,11 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                                    data is gone must still be able to say so
                addresses.json      what this node told of its address, and what others told that control does not
                                    confirm (dwd.net.discovery)
-               removed.json        the cluster removed this node (dwd.node.removal)
-               recovered.json      what `dwd recover-identity` did (dwd.node.recoveries)
-               starts.json         which copy of each directory is the newest (dwd.node.starts)
+               removed.json        the cluster removed this node (dwd.node.membership.removal)
+               recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
+               starts.json         which copy of each directory is the newest (dwd.node.data_dir.starts)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
-data_dir/      node.json           whose data this is, and its active version (dwd.node.data_marker)
+data_dir/      node.json           whose data this is, and its active version (dwd.node.data_dir.data_marker)
                lock                flocked by the running daemon
                started             the token of the last start
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)

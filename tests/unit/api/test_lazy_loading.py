@@ -43,7 +43,7 @@ async def test_validation_loads_every_module_that_declares_a_field(monkeypatch: 
 
 @pytest.mark.slow
 def test_listener_and_status_import_no_other_endpoints() -> None:
-    code = "import sys, dwd.node.console, dwd.api.rest.probes, dwd.api.admin.rpc.status; print(*sys.modules)"
+    code = "import sys, dwd.node.serving.console, dwd.api.rest.probes, dwd.api.admin.rpc.status; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120)
     late = r"rest\.(?:blobs|rpc|core\.models|core\.openapi)|pb\.comments|console\.(?:site|rpc)|admin\.rpc\.servicer"
     assert re.findall(late, modules) == []

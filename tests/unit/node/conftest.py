@@ -8,7 +8,7 @@ import pytest
 
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.paths import paths_of
 from dwd.runtime.config.paths import Paths
 
 

@@ -29,7 +29,7 @@ from dwd.meta.jobs.kinds import JobKind, JobPlan
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_authority_key
 from dwd.net.pki.trust import authority_name
-from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
+from dwd.node.identity.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.runtime.clock import SystemClock
 from tests.fakes.job_cluster import JobCluster, JobNode
 from tests.fakes.manual_clock import ManualClock
@@ -138,7 +138,9 @@ def check_rotated(cluster: JobCluster, row: JobRow) -> None:
 def test_an_authority_takes_over_once_when_the_runner_dies_or_sleeps_at_any_moment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("dwd.node.authority_job.LOOK_SECONDS", 20.0)  # each look of the countdown costs four runs
+    monkeypatch.setattr(
+        "dwd.node.identity.authority_job.LOOK_SECONDS", 20.0
+    )  # each look of the countdown costs four runs
     arguments = {"operators_minutes": "1"}
     scenario = Scenario(kinds=kinds, kind="authority.rotate", arguments=arguments, prepare=prepare, check=check_rotated)
     assert survive(scenario) > 20

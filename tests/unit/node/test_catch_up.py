@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from dwd.node import catch_up
-from dwd.node.catch_up import CatchUpCheck
+from dwd.node.serving import catch_up
+from dwd.node.serving.catch_up import CatchUpCheck
 from dwd.runtime.clock import SystemClock
 from tests.fakes.raft_cluster import FAST, TestCluster
 

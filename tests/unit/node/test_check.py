@@ -14,11 +14,11 @@ from typer.testing import CliRunner
 
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki import identity
-from dwd.node.check import faults_of
 from dwd.node.cli import app
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.paths import claim_data, paths_of
+from dwd.node.data_dir.paths import claim_data, paths_of
+from dwd.node.setup.check import faults_of
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -70,7 +70,7 @@ def test_a_port_is_a_fault_when_somebody_else_has_it_though_the_daemon_runs(
         init(settings)
         cluster, node = own(paths_of(settings))
         claim = claim_data(OsFiles(), paths_of(settings), cluster=cluster, node=node)
-        monkeypatch.setattr("dwd.node.check.listening_ports", lambda _process: frozenset({1}))
+        monkeypatch.setattr("dwd.node.setup.check.listening_ports", lambda _process: frozenset({1}))
         assert places(settings) == ["listen.s3"]
         claim.release()
 

@@ -13,9 +13,9 @@ import pytest
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.marker import MARKER, format_device
-from dwd.node import devices
-from dwd.node.devices import DeviceDir, DeviceOpener, DeviceSet, DeviceSetup, open_devices
-from dwd.node.starts import StartTokens
+from dwd.node.blocks import devices
+from dwd.node.blocks.devices import DeviceDir, DeviceOpener, DeviceSet, DeviceSetup, open_devices
+from dwd.node.data_dir.starts import StartTokens
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings

@@ -23,9 +23,9 @@ from dwd.meta.core.control.rows import OperatorRow, RemovedNodeRow, Role, Standi
 from dwd.net.discovery.core.hints import Hint, Hints
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.built_in import BUILT_IN
-from dwd.node.directory import Membership
+from dwd.node.data_dir.paths import load_peers, save_peers
 from dwd.node.jobs import job_kinds
-from dwd.node.paths import load_peers, save_peers
+from dwd.node.membership.directory import Membership
 from dwd.pb.addresses.v1 import addresses_pb2
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.blocks.v1 import rebuilds_pb2

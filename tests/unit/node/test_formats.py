@@ -22,12 +22,12 @@ from dwd.features.metrics import archive
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.offline.definitions import Catalogue
 from dwd.meta.core.command_versions import too_early
-from dwd.node import formats
 from dwd.node.cli import app
 from dwd.node.config.load import load
-from dwd.node.data_marker import read_marker, write_marker
-from dwd.node.formats import FORMATS, MIGRATIONS
-from dwd.node.paths import claim_data, paths_of
+from dwd.node.data_dir import formats
+from dwd.node.data_dir.data_marker import read_marker, write_marker
+from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
+from dwd.node.data_dir.paths import claim_data, paths_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.golden.nodes import RELEASES, unpack

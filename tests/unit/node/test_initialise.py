@@ -18,10 +18,10 @@ from dwd.net.keys.keyring import decrypt_keyring, encrypt_keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, decrypt_authority
 from dwd.net.pki.tokens import JoinToken, decode_token, encode_token
-from dwd.node import join as joining
 from dwd.node.config.settings import Settings
-from dwd.node.initialise import Initialised, initialise, load_bootstrap
-from dwd.node.removal import write_removed
+from dwd.node.membership.removal import write_removed
+from dwd.node.setup import join as joining
+from dwd.node.setup.initialise import Initialised, initialise, load_bootstrap
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles

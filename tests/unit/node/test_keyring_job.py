@@ -38,7 +38,7 @@ from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.net.pki import authority
 from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_authority_key
 from dwd.net.pki.rewrap import RECORD_PURPOSE
-from dwd.node.keyring_job import RotateKind
+from dwd.node.identity.keyring_job import RotateKind
 from dwd.runtime.clock import SystemClock
 from tests.fakes.job_cluster import JobCluster, JobNode
 from tests.job_harness.harness import Scenario, survive

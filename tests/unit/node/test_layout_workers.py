@@ -18,7 +18,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import LayoutRow, SettingRow, StagedLayoutRow
 from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.rows import EpochUse, ShardCounts
-from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
+from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.runtime.worker import Progress
 from tests.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import topology

@@ -10,8 +10,8 @@ import pytest
 
 from dwd.api.admin.rpc.issue_client import OperatorGrant
 from dwd.base.ids import NodeId, hex_id
-from dwd.node import operator_issue
 from dwd.node.config.settings import Settings
+from dwd.node.identity import operator_issue
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.values import Address
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import PermissionDenied
-from dwd.node.ownership import become_owner
+from dwd.node.data_dir.ownership import become_owner
 
 DAEMON = 990
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")

@@ -6,7 +6,7 @@ import pytest
 
 from dwd.base.errors import Conflict, Corrupt, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId
-from dwd.node.paths import DataClaim, claim_data
+from dwd.node.data_dir.paths import DataClaim, claim_data
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 

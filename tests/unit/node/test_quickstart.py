@@ -10,7 +10,7 @@ import pytest
 from dwctl.dev.layout import free_ports
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.node.config.settings import Settings
-from dwd.node.quickstart import prepare
+from dwd.node.setup.quickstart import prepare
 from dwd.runtime.clock import SystemClock, SystemRng
 
 

@@ -8,7 +8,7 @@ from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
-from dwd.node.readiness import why_draining, why_no_devices, why_not_placed
+from dwd.node.serving.readiness import why_draining, why_no_devices, why_not_placed
 from tests.unit.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)

@@ -21,12 +21,12 @@ from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authority_name
-from dwd.node import recover_identity as module
 from dwd.node.config.settings import Settings
-from dwd.node.ownership import become_owner
-from dwd.node.paths import claim_data
-from dwd.node.recover_identity import RecoveredIdentity, recover_identity
-from dwd.node.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
+from dwd.node.data_dir.ownership import become_owner
+from dwd.node.data_dir.paths import claim_data
+from dwd.node.identity import recover_identity as module
+from dwd.node.identity.recover_identity import RecoveredIdentity, recover_identity
+from dwd.node.identity.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private

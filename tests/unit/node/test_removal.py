@@ -14,7 +14,13 @@ from dwd.base.errors import SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import RemovedNodeRow
-from dwd.node.removal import SILENCE_SECONDS, RemovalWorker, refuse_removed, require_not_removed, write_removed
+from dwd.node.membership.removal import (
+    SILENCE_SECONDS,
+    RemovalWorker,
+    refuse_removed,
+    require_not_removed,
+    write_removed,
+)
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from tests.fakes.manual_clock import ManualClock

@@ -19,8 +19,8 @@ from dwd.net.pki.authority import Authority, create_authority, encrypt_authority
 from dwd.net.pki.credentials import Credential, load_private_key, request_certificate
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.trust import authority_name, bundle_of
-from dwd.node.certificate import LEAVE_SECONDS_MAX, NodeCertificate
-from dwd.node.renewal import CertificateWorker
+from dwd.node.identity.certificate import LEAVE_SECONDS_MAX, NodeCertificate
+from dwd.node.identity.renewal import CertificateWorker
 from dwd.raft.host.clock_guard import ClockStatus
 from dwd.runtime.worker import Progress
 from tests.fakes.manual_clock import ManualClock

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import StorageFailed
-from dwd.node.starts import MARK, StartTokens
+from dwd.node.data_dir.starts import MARK, StartTokens
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles

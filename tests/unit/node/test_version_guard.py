@@ -9,9 +9,9 @@ from typing import Any
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, NodeId
 from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES
-from dwd.node.data_marker import read_marker
-from dwd.node.paths import claim_data
-from dwd.node.version_guard import VersionGuard
+from dwd.node.data_dir.data_marker import read_marker
+from dwd.node.data_dir.paths import claim_data
+from dwd.node.data_dir.version_guard import VersionGuard
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private

@@ -13,8 +13,8 @@ from dwd.base.errors import InvalidArgument, NoSpace
 from dwd.base.ids import NodeId, hex_id
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.initialise import initialise
 from dwd.node.ports import Disk
+from dwd.node.setup.initialise import initialise
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.testing.faults import Faults, Rules, load_rules

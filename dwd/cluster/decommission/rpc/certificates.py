@@ -21,7 +21,7 @@ class Held:
 
 
 class GrpcCertificates:
-    """`dwd.node.authority_job.Certificates`."""
+    """`dwd.node.identity.authority_job.Certificates`."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

@@ -1,4 +1,6 @@
-"""Implements the client and server of the gRPC service "Migrating". `dwd.api.plugins.access` lets only nodes call it."""
+"""Implements the client and server of the gRPC service "Migrating". `dwd.api.plugins.access` lets only nodes call
+it.
+"""
 
 from __future__ import annotations
 

@@ -22,10 +22,10 @@ from dwd.meta.store.guest import GuestDatabases
 from dwd.net.http.reloading_tls import tls_for
 from dwd.net.middleware.chain import Middleware
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
+from dwd.node.blocks.control_topology import ControlTopology
+from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.collector import tracing_to_collector
 from dwd.node.context import ProcessContext
-from dwd.node.control_topology import ControlTopology
-from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.calls import CALL_SECONDS, Handlers, IpcCall, IpcClient, Verb
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.local_socket import LocalDialer
@@ -34,9 +34,9 @@ from dwd.node.gateway_workers.requests import FinishedRequests
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
 from dwd.node.gateway_workers.worker.triage import Triage
-from dwd.node.keyring import KeyringSync
+from dwd.node.identity.keyring import KeyringSync
 from dwd.node.objects import block_store, open_objects
-from dwd.node.remote_tiers import open_remotes, tiers_on
+from dwd.node.serving.gateway_options import gateway_options
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.regions.failover.isolation import Isolation

@@ -19,11 +19,11 @@ from dwd.net.pki import identity as identities
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.config.settings import Settings
 from dwd.node.context import ProcessContext
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.gateway_workers.calls import IpcClient, answer_calls, log_defect
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.gateway_workers.worker.gateway import Gateway
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
-from dwd.node.paths import paths_of
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks

@@ -16,7 +16,7 @@ from dwd.api.s3.core.head import RequestHead, bucket_of_host, parse_head
 from dwd.api.s3.core.sigv2 import is_query_signed, query_string_to_sign, read_query_claim, verify_query
 from dwd.base.errors import DwError
 from dwd.node.config.settings import Settings
-from dwd.node.gateway_options import gateway_options
+from dwd.node.serving.gateway_options import gateway_options
 from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
 from tests.unit.api.s3.test_post_object import post
 

@@ -39,7 +39,7 @@ from dwd.meta.core.shard.answer import answer
 from dwd.meta.core.shard.commands import PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.jobs.kinds import JobKind
-from dwd.node.control_topology import ControlTopology
+from dwd.node.blocks.control_topology import ControlTopology
 from tests.fakes.job_cluster import JobCluster, JobNode
 
 NOBODY = NodeId(0)

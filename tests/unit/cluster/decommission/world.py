@@ -23,7 +23,7 @@ from dwd.meta.core.control.commands import AddDevice, ApplyLayout
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobKind
-from dwd.node.control_topology import ControlTopology
+from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.fakes.job_cluster import JobCluster, JobNode
 

@@ -39,7 +39,7 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
 from dwd.meta.jobs.store import JobStore
-from dwd.node.control_topology import ControlTopology
+from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.fakes.job_cluster import JobCluster, JobNode
 from tests.fakes.virtual_time import run_mortally

@@ -14,7 +14,7 @@ from dwd.base.validation.rates import Rate
 from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
-from dwd.node.token_listener import TokenAdmission
+from dwd.node.serving.token_listener import TokenAdmission
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
 from tests.unit.net.middleware.conftest import Watched
 from tests.unit.net.rpc.conftest import CLUSTER, SkewedClock, World

@@ -18,7 +18,7 @@ from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import calling
-from dwd.node.healing import follow_pace
+from dwd.node.blocks.healing import follow_pace
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
 from tests.fakes.meta_nodes import CLOCK, Node, running, soon

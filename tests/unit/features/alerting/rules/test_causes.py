@@ -50,9 +50,9 @@ from dwd.meta.records import Records, numbered
 from dwd.net.pki.authority import AUTHORITY_DAYS, create_authority
 from dwd.net.rpc.routes.table import Route
 from dwd.node import network
-from dwd.node.block_reports import NodeBlockReports
-from dwd.node.devices import DeviceSet
-from dwd.node.directory import Membership
+from dwd.node.blocks.devices import DeviceSet
+from dwd.node.blocks.reports import NodeBlockReports
+from dwd.node.membership.directory import Membership
 from dwd.raft import telemetry as raft
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks

@@ -11,9 +11,9 @@ from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
 from dwd.features.upgrade.kubernetes.core.objects import Resource
 from dwd.features.upgrade.kubernetes.join_secret import JoinSecret, secret_patch
 from dwd.net.pki import identity
-from dwd.node import pod
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
+from dwd.node.setup import pod
 from dwd.runtime.clock import SystemClock, SystemRng
 from tests.fakes.api_server import MemoryApiServer
 

@@ -24,7 +24,7 @@ from dwd.features.upgrade.slots.core.activation import ActivationRecord
 from dwd.features.upgrade.slots.core.manifest import Manifest, Wheel, signed_message
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, in_use
 from dwd.net.keys.signing_keys import read_signing_key
-from dwd.node.cli_slot import app
+from dwd.node.commands.slot import app
 from tests.unit.features.upgrade.slots.conftest import NEW, NEXT, OLD, Machine
 
 Entries = dict[str, bytes]

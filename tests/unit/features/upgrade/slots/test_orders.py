@@ -32,8 +32,8 @@ from dwd.net.pki.identity import Identity
 from dwd.net.rpc.channels import Channels
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.data_marker import write_marker
-from dwd.node.paths import paths_of, save_peers
+from dwd.node.data_dir.data_marker import write_marker
+from dwd.node.data_dir.paths import paths_of, save_peers
 from dwd.node.upgrade import supervision
 from dwd.node.upgrade.activation import activate
 from dwd.runtime.clock import SystemClock

@@ -10,7 +10,7 @@ import structlog
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
 from dwd.blocks.devices.service import LocalFragments
-from dwd.node.devices import DeviceDir, DeviceOpener
+from dwd.node.blocks.devices import DeviceDir, DeviceOpener
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 

@@ -17,8 +17,8 @@ from dwd.meta.view import ControlView
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.admission import CallInterceptor, Limits
 from dwd.net.rpc.server import RpcServer
-from dwd.node.certificate import NodeCertificate
 from dwd.node.context import NodeContext
+from dwd.node.identity.certificate import NodeCertificate
 from dwd.node.metadata import Metadata
 
 LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16, connections_max=64)

@@ -22,7 +22,8 @@ from dwd.meta.core.shard import extents
 from dwd.meta.store import database
 from dwd.net.keys import boxes, data_keys, node_encryption
 from dwd.net.pki import identity
-from dwd.node import data_marker, removal
+from dwd.node.data_dir import data_marker
+from dwd.node.membership import removal
 from dwd.objects.core import records as object_records
 from dwd.raft.log import records as log_records
 from dwd.raft.quorum_loss import epochs

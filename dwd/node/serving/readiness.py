@@ -16,9 +16,9 @@ from dwd.blocks.placement.topology import DeviceView
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.background import Background
-from dwd.node.catch_up import CatchUpCheck
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.serving.catch_up import CatchUpCheck
 from dwd.runtime.observability.health import Health
 
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})

@@ -21,7 +21,7 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.identity import Identity
-from dwd.node.initialise import Bootstrap
+from dwd.node.setup.initialise import Bootstrap
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
 from dwd.runtime.config.paths import Paths

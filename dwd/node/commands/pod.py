@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from dwd.base.errors import DwError
-from dwd.node.cli_io import ConfigOption, say
+from dwd.node.commands.common import ConfigOption, say
 from dwd.runtime.importing import importing
 
 pod = typer.Typer(name="pod", help="What the Helm chart runs in its pods: prepare, examine.", no_args_is_help=True)
@@ -29,7 +29,7 @@ def prepare(
     with importing():
         from dwd.features.upgrade.kubernetes.api import PodApi
         from dwd.node.config.load import load
-        from dwd.node.pod import Preparation, in_zone_of
+        from dwd.node.setup.pod import Preparation, in_zone_of
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.private_files import write_private
 
@@ -53,8 +53,8 @@ def examine(
     from dwd.base.installation import Fitness
     from dwd.base.releases import THIS_SERIES
     from dwd.features.upgrade.kubernetes.core import release_check
-    from dwd.node.check import faults_of
     from dwd.node.config.load import load
+    from dwd.node.setup.check import faults_of
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
     from dwd.runtime.system_errors import translated

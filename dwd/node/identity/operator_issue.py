@@ -20,7 +20,7 @@ from dwd.base.user_files import read_keys, read_text
 from dwd.net.pki import identity as identities
 from dwd.net.pki.credentials import request_certificate, request_for
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.paths import paths_of
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 

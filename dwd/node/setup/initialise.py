@@ -29,7 +29,7 @@ from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import parse_identity
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of
+from dwd.node.data_dir.paths import paths_of
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.private_files import write_private

@@ -24,8 +24,8 @@ from dwd.net.pki.identity import Identity
 from dwd.net.pki.tokens import cluster_of_token, decode_token
 from dwd.net.pki.trust import authority_names
 from dwd.node.config.settings import Settings
-from dwd.node.paths import paths_of, save_peers
-from dwd.node.removal import require_not_removed
+from dwd.node.data_dir.paths import paths_of, save_peers
+from dwd.node.membership.removal import require_not_removed
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles

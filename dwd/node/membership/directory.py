@@ -15,7 +15,7 @@ from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.discovery.core.hints import Hints
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.node.removal import refuse_removed
+from dwd.node.membership.removal import refuse_removed
 
 NOT_LISTED = Access()
 ADMITTED_BY = "an admin admits operators with `dwctl operator add`; on a node's host `dwd operator-issue` does"

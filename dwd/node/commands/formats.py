@@ -11,7 +11,7 @@ import typer
 
 from dwd.base.exits import Exit, exit_code
 from dwd.base.migrations import Scope
-from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.node.commands.common import ConfigOption, JsonFlag, say
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def about(as_json: JsonFlag = False) -> None:
     with importing():
         from dwd.base.releases import SERIES, THIS, THIS_SERIES
         from dwd.net.rpc.wire_versions import WIRE
-        from dwd.node.formats import FORMATS, MIGRATIONS
+        from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
 
     facts = {
         "release": str(THIS),
@@ -84,8 +84,8 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """
     with importing():
         from dwd.base.releases import THIS, THIS_SERIES
-        from dwd.node.check import faults_of
         from dwd.node.config.load import load_with_faults
+        from dwd.node.setup.check import faults_of
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.os_files import OsFiles
 
@@ -100,7 +100,7 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
 
 def _tried(settings: Settings) -> TrialResult:
     with importing():
-        from dwd.node.ownership import become_owner
+        from dwd.node.data_dir.ownership import become_owner
         from dwd.node.upgrade.trial import Trial
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.observability import logs

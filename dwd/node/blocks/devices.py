@@ -25,8 +25,8 @@ from dwd.base.ids import ClusterId, DeviceId, hex_id, parse_hex_id
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
 from dwd.blocks.devices.marker import MARKER, Marker, format_device, read_marker
-from dwd.node.announce import LocalDevice, weight_of
-from dwd.node.starts import StartTokens
+from dwd.node.data_dir.starts import StartTokens
+from dwd.node.membership.announce import LocalDevice, weight_of
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings

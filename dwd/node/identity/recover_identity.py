@@ -3,7 +3,8 @@
 No group can start then, so nobody can be asked to sign. But this node has all that it takes: its own database of
 control holds the authority's key, sealed with the cluster's keys, and its sealing key opens those. What is made here
 begins when the certificate before it began, so that it counts on machines whose clocks are not set yet; it lasts a
-day. With as many nodes as make a quorum started again, each renews its certificate as always (dwd.node.renewal).
+day. With as many nodes as make a quorum started again, each renews its certificate as always
+(dwd.node.identity.renewal).
 
 Invariants: nothing is signed while the daemon runs, for a node that was removed, or for one whose certificate is valid;
 what is done is on record before it counts.
@@ -37,10 +38,10 @@ from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authorities_of, authority_name
 from dwd.node.config.check import EARLIEST, LATEST
 from dwd.node.config.settings import Settings
-from dwd.node.paths import claim_data, paths_of
-from dwd.node.recoveries import Recovery, record
-from dwd.node.removal import removed, require_not_removed
-from dwd.node.stopped_control import NO_COPY, StoppedControl, read_stopped
+from dwd.node.data_dir.paths import claim_data, paths_of
+from dwd.node.data_dir.stopped_control import NO_COPY, StoppedControl, read_stopped
+from dwd.node.identity.recoveries import Recovery, record
+from dwd.node.membership.removal import removed, require_not_removed
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 

@@ -26,11 +26,11 @@ from dwd.net.pki.authority import decrypt_authority
 from dwd.net.pki.credentials import Credential, certificate_pem, request_certificate
 from dwd.net.pki.renewal import Alarm, alarm_of, is_due
 from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
-from dwd.node.certificate import NodeCertificate
 from dwd.node.context import NodeContext
+from dwd.node.identity.certificate import NodeCertificate
+from dwd.node.identity.recoveries import recovered_since
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.node.recoveries import recovered_since
 from dwd.raft.host.clock_guard import ClockStatus
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress

@@ -16,7 +16,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.local import Consensus
 from dwd.net.pki.identity import mark_finalized
 from dwd.node.context import NodeContext
-from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.node.metadata import Metadata
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files

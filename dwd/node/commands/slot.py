@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.escaping import shell_word
-from dwd.node.cli_io import ConfigOption, JsonFlag, say, seconds_option
+from dwd.node.commands.common import ConfigOption, JsonFlag, say, seconds_option
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ def activate(
     from dwd.base.releases import Release
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently
-    from dwd.node.ownership import become_owner
+    from dwd.node.data_dir.ownership import become_owner
     from dwd.node.upgrade import activation
     from dwd.runtime.clock import SystemClock
 
@@ -179,7 +179,7 @@ def _link(config: Path | None, slots: Path) -> ActiveLink:
     from dwd.features.upgrade.slots.link import ActiveLink
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently
-    from dwd.node.paths import paths_of
+    from dwd.node.data_dir.paths import paths_of
 
     return ActiveLink(paths_of(load_leniently(config, os.environ)).slot, ReleaseDirectory(slots))
 

@@ -21,8 +21,8 @@ from dwd.features.upgrade.kubernetes.ports import ApiServer
 from dwd.net.pki import identity as identities
 from dwd.node.config.load import fault_of
 from dwd.node.config.settings import Settings
-from dwd.node.initialise import initialise
-from dwd.node.join import join
+from dwd.node.setup.initialise import initialise
+from dwd.node.setup.join import join
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE
 from dwd.runtime.system_errors import translated

@@ -11,7 +11,7 @@ from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.releases import SERIES, require_not_later
 from dwd.node.config.settings import Settings
-from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 

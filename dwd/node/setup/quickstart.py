@@ -23,7 +23,7 @@ from dwd.node.config.check import check
 from dwd.node.config.faults import refuse
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.initialise import initialise
+from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translated

@@ -14,7 +14,7 @@ from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
-from dwd.node.devices import DeviceSet
+from dwd.node.blocks.devices import DeviceSet
 
 PAGE_SECONDS = 60.0
 

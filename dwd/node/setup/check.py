@@ -14,7 +14,7 @@ from dwd.net.pki import identity
 from dwd.node.config.check import check
 from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
-from dwd.node.paths import check_owner, paths_of
+from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files

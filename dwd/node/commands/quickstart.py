@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.escaping import shell_word
-from dwd.node.cli_io import say
+from dwd.node.commands.common import say
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def quickstart(
     """
     with importing():
         from dwd.node.main import run_daemon
-        from dwd.node.quickstart import default_folder, prepare
+        from dwd.node.setup.quickstart import default_folder, prepare
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.notify import notifier_from
 
@@ -43,7 +43,7 @@ def quickstart(
 
 
 def _greet(folder: Path, settings: Settings) -> None:
-    from dwd.node.quickstart import ENV, endpoint
+    from dwd.node.setup.quickstart import ENV, endpoint
 
     say(
         f"dwd serves S3 at {endpoint(settings)}, from {folder}\n"

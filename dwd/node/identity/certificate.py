@@ -1,7 +1,7 @@
 """Holds the running node's current certificate and trusted authorities.
 
 They are replaced without downtime: new connections use the newest, and calls on old connections finish normally
-(`Channels.renew`, `RpcServer.renew`). `dwd.node.renewal` decides when.
+(`Channels.renew`, `RpcServer.renew`). `dwd.node.identity.renewal` decides when.
 
 Invariant: they are written to disk before they take effect.
 """

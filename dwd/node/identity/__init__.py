@@ -1,0 +1,1 @@
+"""Keeps, renews, rotates and recovers a node's certificates and keys."""

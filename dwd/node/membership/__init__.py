@@ -1,0 +1,1 @@
+"""How a node announces itself, finds the others, and learns that it was removed."""
