@@ -9,9 +9,10 @@ from __future__ import annotations
 import configparser
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 
 DEFAULT_PROFILE = "default"
 CREDENTIALS_FILE, CONFIG_FILE = ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")
@@ -20,7 +21,7 @@ _INDIRECT = ("role_arn", "credential_process", "sso_session", "sso_start_url", "
 """What a profile has instead of keys when a program or a service makes them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AwsKeys:
     """`region` and `endpoint` are empty where nothing is said of them."""
 

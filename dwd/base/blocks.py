@@ -4,8 +4,7 @@ the fragments it speaks of.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 
 PLACEMENT_FIRST = 8
@@ -15,7 +14,7 @@ DEPOT_MARK = "depot-"
 """How the schemes of blocks begin that lie on other S3 servers (dwd.blocks.placement.core.remote_tiers)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Handoff:
     """Fragment `index` lives on `device` instead of where the layout puts it."""
 
@@ -23,7 +22,7 @@ class Handoff:
     device: DeviceId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StoredBlock:
     """The row that makes a block exist. `profile` is the scheme really used ("rs-4-2", "replica-3"); `length` and
     `crc32c` are of the bytes that were coded into fragments; `missing` lists fragment indexes that are nowhere yet;
@@ -60,7 +59,7 @@ class StoredBlock:
         return bool(self.handoffs or self.missing or self.wanted)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BundleMember:
     """The bytes of one small object in a bundle, the block that it shares with others. They begin at `start`.
 
@@ -90,7 +89,7 @@ def placement_of(block: BlockId) -> int:
     return int.from_bytes(block[PLACEMENT_FIRST : PLACEMENT_FIRST + 2])
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Owner:
     """Whose data a block is; written beside every fragment so that the volumes alone can tell."""
 

@@ -8,8 +8,9 @@ Source: NIST SP 800-57 part 1 (sizes and lifetimes of keys), SP 800-52 (TLS), SP
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from dwd.base.frozen import frozen
 
 TLS_VERSION_MIN = "1.2"
 TLS_SUITES = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20"
@@ -38,7 +39,7 @@ class Library(StrEnum):
     PYTHON = "Python's own hashes"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Algorithm:
     name: str
     use: str

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 
 
@@ -28,7 +28,7 @@ class Outcome(StrEnum):
     CANCELLED = "cancelled"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Risk:
     """What a region had acknowledged and not sent when its clients were moved."""
 
@@ -40,7 +40,7 @@ class Risk:
     """The region has counted them on its return. Until then they are from its last report, and may be more."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Failover:
     """One move of clients from `source` to `target`. Times are by the clock of the region that ran it."""
 

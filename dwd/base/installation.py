@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.releases import Release, Series
 
 SUPERVISOR_PORT_OFFSET = 2
 """A supervisor listens so many ports above its node's gRPC listener. The port between them is usually for tokens."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Installation:
     """The releases on one node, and how its daemon has fared since the last switch."""
 
@@ -27,7 +26,7 @@ class Installation:
     """When the active release was chosen, by anybody. It changes with every switch, and with no restart."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Fitness:
     """What a release that does not run yet says about one node."""
 

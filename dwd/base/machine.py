@@ -5,8 +5,9 @@ Hazard: a `Listener` travels between nodes as JSON. It may only gain fields, and
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from dwd.base.frozen import frozen
 
 
 class Fallback(StrEnum):
@@ -26,7 +27,7 @@ class Fallback(StrEnum):
     LANDLOCK = "Landlock"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listener:
     """An HTTP listener. `name` is its key in `[listen]`."""
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
 from dwd.base.errors import InvariantViolation, VersionRefused
+from dwd.base.frozen import frozen
 
 CHECKSUM_CHANGED = "migration.checksum_changed"
 
@@ -36,7 +36,7 @@ class Scope(StrEnum):
     CONFIGURATION = "configuration"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Description:
     """A migration as people and ledgers know it. Those of groups count from 1, and those of nodes from 1001."""
 

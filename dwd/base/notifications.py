@@ -10,11 +10,12 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from enum import StrEnum
 from typing import Any
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 
 KIND = "notification"
 """The bucket's document that holds its rules."""
@@ -52,7 +53,7 @@ OFFERED_BY_FEED = _NAMES[Event.PUT] | _NAMES[Event.COMPLETED] | _NAMES[Event.DEL
 """What a rule may name before OUTBOX_VERSION."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RequestOrigin:
     """The request that causes a change. `action` is such as "CopyObject"."""
 
@@ -62,7 +63,7 @@ class RequestOrigin:
     request_id: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """`form` is the element it came in: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum, StrEnum
+
+from dwd.base.frozen import frozen
 
 AUTO = "auto"
 """The profile that is chosen from tier, criticality and failure domains, for every write anew."""
@@ -40,7 +41,7 @@ class Goal(StrEnum):
     ZONE = "zone"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Policy:
     """`profile` is a name of `dwd.blocks.placement.core.profiles`, AUTO or empty (which means AUTO). `allow_fallback`:
     a write may use a weaker profile, to be made good later, rather than be refused for lack of devices. `thrifty`: of

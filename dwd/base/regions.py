@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.failovers import Failover, FailoverKind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.base.strong_buckets import Pact
 
@@ -29,7 +30,7 @@ class RegionState(IntEnum):
     """It is refused, serves no clients, and nobody waits for it. Its number is never given again."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Region:
     """One cluster of a federation."""
 
@@ -64,7 +65,7 @@ class Region:
         return not self.witness and self.state in {RegionState.ACTIVE, RegionState.PAUSED}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Invitation:
     """What the holder of the token of this id may become."""
 
@@ -75,7 +76,7 @@ class Invitation:
     expires_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FederationConfig:
     """The configuration that the regions agree on. `regions` is sorted by number, and includes removed ones."""
 
@@ -128,7 +129,7 @@ class FederationConfig:
         return _first((region for region in self.regions if region.number == number), number)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Federation:
     """The federation as one of its regions knows it."""
 

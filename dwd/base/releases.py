@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 
 _RELEASE = re.compile(r"(0|[1-9][0-9]{0,3})\.(0|[1-9][0-9]{0,3})\.(0|[1-9][0-9]{0,3})", re.ASCII)
@@ -46,7 +47,7 @@ def releases_among(names: Iterable[str]) -> tuple[Release, ...]:
     return tuple(sorted(Release.parse(name) for name in names if _RELEASE.fullmatch(name)))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Series:
     """What all releases of one series have in common."""
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from enum import StrEnum
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import DAY_MS
@@ -57,7 +58,7 @@ class RpoGuard(StrEnum):
     REFUSE = "refuse"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """Has a region get the objects that have the prefix and all of the tags. Name and priority are only kept."""
 
@@ -69,7 +70,7 @@ class Rule:
     priority: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Replication:
     """The settings of one bucket."""
 

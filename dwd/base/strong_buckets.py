@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
 from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 
 PACTS_MAX = 100
@@ -23,7 +23,7 @@ class PactState(IntEnum):
     """The regions fetch all chosen writes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pact:
     """The config of a strong bucket for one epoch. `era` is the revision of the federation config that began it.
 

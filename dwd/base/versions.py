@@ -6,9 +6,9 @@ stamp has, name versions by what they are.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 
 
@@ -70,7 +70,7 @@ class LockMode(IntEnum):
     """Nobody."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Lock:
     """What keeps a version from being deleted: `mode` until a time, and `hold` until it is taken back."""
 

@@ -11,15 +11,15 @@ its checksum after decoding. 4 MiB as 4+2 take under 1 ms, about what a hop to a
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.blocks.isal import FragmentMath, fragment_math
 from dwd.blocks.placement.core.profiles import Kind, Profile
 from dwd.runtime.files import Buffer
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Piece:
     """Bytes [start, end) of data fragment `index`."""
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.balance import Load
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.core.breaker import Breaker, BreakerState
 from dwd.runtime.observability import metrics
@@ -94,7 +95,7 @@ class _Record:
     probe_due: float = 0.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LatencyStatus:
     """The responsiveness of a device, as this node has measured it."""
 

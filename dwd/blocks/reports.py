@@ -6,9 +6,9 @@ Losing an entry is no loss of data: metadata is the authority, and walking it fi
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -30,7 +30,7 @@ _BAD = metrics.counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     """Fragments `indexes` of a block were missing or wrong where its row says they are."""
 

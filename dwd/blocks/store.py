@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 
 import structlog
@@ -14,6 +14,7 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
@@ -59,7 +60,7 @@ _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StoreOptions:
     small_block_bytes: int = SMALL_BLOCK_BYTES
     tier: Callable[[], Tier] = lambda: TIER_DEFAULT

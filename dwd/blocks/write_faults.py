@@ -7,10 +7,10 @@ The fault is remembered briefly, so that not every write pays for discovering it
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 
 
@@ -25,7 +25,7 @@ class WriteFault(Enum):
 HOLDS_SECONDS: Mapping[WriteFault, float] = {WriteFault.FULL: 2.0, WriteFault.SILENT: 5.0, WriteFault.FAILED: 1.0}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Noted:
     fault: WriteFault
     until: float

@@ -25,6 +25,7 @@ from itertools import chain
 from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NoSpace
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.base.policy import Goal
 from dwd.blocks import latency
@@ -69,7 +70,7 @@ class NoPlacement(Busy):
         self.refusers = refusers
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WriteRules:
     """The constraints on a write. `willing` selects the devices. With `short`, fragments for unreachable devices may be
     omitted. The block must survive the loss of one more domain of the kind `goal`.
@@ -80,7 +81,7 @@ class WriteRules:
     goal: Goal = Goal.NONE
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Encoded:
     """A block that is encoded into fragments and ready to send."""
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
 from dwd.base.json_form import to_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import TOO_EARLY
@@ -16,7 +15,7 @@ from dwd.meta.records import Records
 _KIND = "keyring.rotation"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rotation:
     unix_ms: int
 

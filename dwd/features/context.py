@@ -6,7 +6,6 @@ import asyncio
 import inspect
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from functools import wraps
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -14,6 +13,7 @@ from typing import Any, TypeVar, cast
 from dwd.api.admin.context import AdminContext
 from dwd.api.plugins.registry import BUILDS
 from dwd.base.clock import Rng
+from dwd.base.frozen import frozen
 from dwd.net.middleware.chain import Middleware
 from dwd.runtime import lazy
 from dwd.runtime.config.paths import Paths
@@ -24,7 +24,7 @@ from dwd.runtime.tasks import Tasks
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FeatureContext(AdminContext):
     """The context of the admin API, and what it takes to build workers and jobs."""
 

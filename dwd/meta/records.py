@@ -6,11 +6,12 @@ Hazard: records outlive the daemon that wrote them. A type may only gain fields,
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.core.control.commands import ControlCommand
@@ -42,7 +43,7 @@ class RecordCopy(Protocol):
     def records(self, prefix: str) -> tuple[RecordRow, ...]: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Kept(Generic[V]):
     """A value as control has it."""
 

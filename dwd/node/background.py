@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
 import structlog
 
 from dwd.api.admin.context import SurvivalContext
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.fragments import FragmentRouter
@@ -85,7 +85,7 @@ from dwd.runtime.workers import WorkerRunner
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Background:
     """`start` sets the workers to work, once the node knows its addresses."""
 

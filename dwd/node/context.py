@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import resource
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.clock import Clock, Rng
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Domain
 from dwd.net.keys.keyring import Keyring, decrypt_keyring
 from dwd.net.middleware.chain import Middleware
@@ -26,7 +27,7 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ProcessContext:
     """The dependencies of every process of a node: the daemon and each gateway worker."""
 
@@ -38,7 +39,7 @@ class ProcessContext:
     rng: Rng
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeContext(ProcessContext):
     """Adds the dependencies that only the daemon has. `on_fatal` stops the node."""
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
+from dwd.base.frozen import frozen
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
@@ -36,7 +36,7 @@ RELAY_VERSION = 15
 """A group is raised to this version only once every node runs a release that knows relays."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Metadata:
     host: Host
     client: MetaClient

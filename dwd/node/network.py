@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
 import structlog
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
 from dwd.meta.freshness import Freshness
@@ -48,7 +48,7 @@ DETOURS = gauge(
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Network:
     """The server is started by `Listeners`, once every service is registered."""
 

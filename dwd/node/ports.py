@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.service import LocalFragments
 from dwd.features.alerting.rules.table import RuleSource
@@ -24,7 +25,7 @@ Ways = Callable[[NodeId, Directory], AbstractAsyncContextManager[Directory]]
 """Given the own id and where nodes are, yields the addresses to dial in order to reach them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Disk:
     """How a node reaches its disks. `vfs` names the SQLite VFS of all databases, and is empty for the system's.
 
@@ -42,7 +43,7 @@ async def straight(_own: NodeId, directory: Directory) -> AsyncIterator[Director
     yield directory
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ports:
     """`ways` is entered before anything is dialled and left after the last channel is closed."""
 

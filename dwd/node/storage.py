@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
 import structlog
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
@@ -26,7 +26,7 @@ DEVICE_THREADS = 8
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Storage:
     log: RaftLog
     devices: DeviceSet

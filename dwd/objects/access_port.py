@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.objects.access.acl import Acl
 from dwd.objects.access.acl_spec import AclSpec
 from dwd.objects.access.actions import Action
@@ -15,7 +15,7 @@ from dwd.objects.access.public import PublicAccessBlock
 from dwd.objects.values import Caller
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OwnedAcl:
     """The access control list of a bucket or object, and whose that is."""
 

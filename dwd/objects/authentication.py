@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.objects.values import Caller
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Credential:
     """An access key in the open, for verifying a signature; never logged (the secret is left out of repr)."""
 

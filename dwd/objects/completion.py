@@ -6,10 +6,10 @@ An upload has up to 10,000 parts, whose CRCs are combined one by one. So this is
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.meta.core.shard.commands import ChosenPart
 from dwd.meta.core.shard.rows import PartRow
@@ -21,7 +21,7 @@ from dwd.objects.values import Checksum, Claim, CompletedPart, UploadInfo
 PARTS_A_PIECE = 250
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Completion:
     """The object that the parts become; `chosen` is what the state machine judges once more."""
 

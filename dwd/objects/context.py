@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
@@ -60,7 +61,7 @@ _TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
 """How shards refuse what their active version does not know; the second is the word of leaders of earlier releases."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Context:
     """Shared by all verbs of one node. `inline_bytes_max` is the largest object that rides in its command; `hashing`
     runs digests of large buffers beside the event loop; `tasks` owns reads ahead of what a client has taken; `rooms`

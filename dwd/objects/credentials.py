@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.queries import AccessKeyAnswer
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.freshness import Freshness
@@ -17,7 +16,7 @@ from dwd.objects.values import Caller
 OPENED_MAX = 10_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Opened:
     answer: AccessKeyAnswer
     credential: Credential

@@ -6,10 +6,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
@@ -22,7 +22,7 @@ from dwd.objects.at_rest import keyring_behind
 KIND = "backup.deleted_key"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeletedKey:
     """No change that needs the key has a stamp above `through`."""
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
+
+from dwd.base.frozen import frozen
 
 
 class EncryptionMode(Enum):
@@ -19,7 +21,7 @@ class EncryptionMode(Enum):
     """The client, who sends it with each request (SSE-C)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Encryption:
     mode: EncryptionMode = EncryptionMode.NONE
     named_key: str = ""
@@ -27,7 +29,7 @@ class Encryption:
     """32 bytes, in requests only."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KmsOptions:
     """What an object with SSE-KMS keeps and gives back. Neither option changes how it is encrypted."""
 

@@ -6,9 +6,9 @@ version may have arrived before the delete marker that hides it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TypeVar, cast
 
+from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import SEEDED, Replication
 from dwd.base.versions import CURRENT, LATEST
@@ -33,7 +33,7 @@ from dwd.objects.regions_port import BORROWED, RemoteSource, plugged
 A = TypeVar("A")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteAnswer(ObjectAnswer):
     """An answer that has a `RemoteSource` instead of blocks."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum
 
 from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning
@@ -34,7 +35,7 @@ class Caller:
     """What conditions of policies ask for."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Precondition:
     """Judged inside the state machine, so it is atomic. Etags without quotes; "*" = any."""
 
@@ -45,7 +46,7 @@ class Precondition:
 NO_CONDITION = Precondition()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sighting:
     """What an object, or the version named, must be to be deleted. None: whatever it is."""
 
@@ -86,7 +87,7 @@ class ChecksumKind(Enum):
     XXHASH128 = "XXHASH128"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Checksum:
     """`value` is base64 as S3 shows it; `composite` for multipart "-N" checksums."""
 
@@ -124,7 +125,7 @@ def as_copied(source: ObjectHeaders) -> ObjectHeaders:
     return replace(source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketInfo:
     name: str
     owner: str
@@ -170,7 +171,7 @@ class Deletion:
     marker: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionInfo:
     """One version of a listing. A delete marker has neither size nor etag."""
 
@@ -179,7 +180,7 @@ class VersionInfo:
     latest: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionRequest:
     """Versions behind (after_key, after_version), by key and newest first."""
 
@@ -191,7 +192,7 @@ class VersionRequest:
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionPage:
     versions: tuple[VersionInfo, ...]
     prefixes: tuple[str, ...]
@@ -200,7 +201,7 @@ class VersionPage:
     next_version: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListRequest:
     bucket: str
     prefix: str = ""
@@ -210,7 +211,7 @@ class ListRequest:
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListPage:
     """Objects and common prefixes, each in UTF-8 byte order. `next_after` is the greatest of both when truncated."""
 
@@ -220,7 +221,7 @@ class ListPage:
     next_after: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadInfo:
     upload_id: str
     bucket: str
@@ -239,7 +240,7 @@ class UploadInfo:
     """Set only by the call that begins the upload."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartInfo:
     number: int
     size: int
@@ -251,7 +252,7 @@ class PartInfo:
     kms: KmsOptions | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartFacts:
     """What is remembered of a part of an object; they are numbered from 1 on."""
 
@@ -260,7 +261,7 @@ class PartFacts:
     checksum: Checksum | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Attributes:
     """An object, and a page of its parts where it was made of some."""
 
@@ -268,14 +269,14 @@ class Attributes:
     parts: tuple[PartFacts, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompletedPart:
     number: int
     etag: str
     checksum: Checksum | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Claim:
     """What a client says of the object that its parts become. What it does not say is not checked."""
 
@@ -288,7 +289,7 @@ class Claim:
 NO_CLAIM = Claim()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadPage:
     uploads: tuple[UploadInfo, ...]
     prefixes: tuple[str, ...]
@@ -297,14 +298,14 @@ class UploadPage:
     """These regions did not answer, so the page lacks their uploads."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartPage:
     upload: UploadInfo
     parts: tuple[PartInfo, ...]
     truncated: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopySource:
     bucket: str
     key: str

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.units import MIB
 from dwd.raft.core.options import NodeOptions
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HostOptions:
     """Times in their named units, sizes in bytes. Ticks drive elections and heartbeats of every group."""
 

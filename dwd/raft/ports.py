@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine, Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.types import Entry, HardState, SnapshotMeta
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StateHash:
     """What a machine's state came to right before the entry at `index`, by the definition of that number."""
 
@@ -21,7 +21,7 @@ class StateHash:
     digest: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scan:
     """How far a machine came in recomputing its hash from what is stored."""
 
@@ -111,7 +111,7 @@ class CostlyEntries(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LogWrite:
     """One group's part of a durable write. `reset` empties the log to a snapshot's position first. `tail_confirmed`
     ends Doubt.TAIL, which the store keeps across restarts until then, a reset notwithstanding. `witness` on the first
@@ -137,7 +137,7 @@ class Doubt(Enum):
     """A bad batch with valid ones after it: the replica is re-seeded under a new id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecoveredLog:
     """What survived of one group on this node."""
 
@@ -193,7 +193,7 @@ class LogStore(Protocol):
     async def close(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Applied:
     """A proposal that is committed and applied here."""
 

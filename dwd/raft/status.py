@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.types import ZERO_TERM, Configuration, Member, Role
 from dwd.raft.ports import StateHash
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotProgress:
     """A transfer of a snapshot, as seen by the end that reports it. Bytes; `bytes_total` 0 until the sender's copy is
     there. `bytes_done` counts what the receiver has, `bytes_reused` the part of it that it had already.
@@ -22,7 +21,7 @@ class SnapshotProgress:
     bytes_reused: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompactionReport:
     """What a compaction on demand did. `first` is the first entry the log still has, `applied` where the state machine
     stood; entries and bytes are those the log let go of (none: it was as short as its followers allow).
@@ -35,7 +34,7 @@ class CompactionReport:
     bytes_removed: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MemberStatus:
     """A member as seen from here; `match` and `state` are known to the leader alone (0 and "" elsewhere)."""
 
@@ -53,7 +52,7 @@ class MemberStatus:
     """Another learner feeds it (known to the leader alone)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupStatus:
     """One group on this node. `failed` says why the replica stopped serving; the other groups go on."""
 

@@ -7,10 +7,10 @@ travel on streams of their own.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import Message
 from dwd.raft.core.types import NO_REPLICA, ZERO_TERM, SnapshotMeta
@@ -26,7 +26,7 @@ class Absence(IntEnum):
     """The replica is here and broken (corrupt log or state); it takes no part until it is replaced."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Absent:
     """The answer of a node to a message for a replica it cannot speak for. `source` is that replica."""
 
@@ -35,7 +35,7 @@ class Absent:
     reason: Absence
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Nap:
     """A leader asks a member to rest: it stands at `index` of `term`, all is applied, and nothing more is to come."""
 
@@ -45,7 +45,7 @@ class Nap:
     index: LogIndex
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NapReply:
     """`agreed`: the member rests from now on, until it hears anything else of the group. Else it is awake."""
 
@@ -56,7 +56,7 @@ class NapReply:
     agreed: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Beat:
     """A node lives: sent for all groups that rest, to every node with a member of one. In the group `NODES`."""
 
@@ -68,7 +68,7 @@ class Beat:
     target: ReplicaId = NO_REPLICA
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pace:
     """What the sender's writes of the log take until they are durable: the 99th percentile. In the group `NODES`."""
 
@@ -83,7 +83,7 @@ NODES = GroupId((1 << 63) - 1)
 Parcel = Message | Absent | Nap | NapReply | Beat | Pace
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotRequest:
     """Asks the sender of an offer for a part of its copy. `token` 0 lets it make one, or share one that stands at
     `index_min` or later; the number from a header means that very copy (NotFound: it is gone, start again).
@@ -103,7 +103,7 @@ class SnapshotRequest:
     page_hashes: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotHeader:
     """First item of every answer: what the copy holds, the number that names it, and what the whole file hashes to
     (empty from a daemon that knows no ranges: it sends everything).
@@ -117,7 +117,7 @@ class SnapshotHeader:
     """The sender's, once the copy was made: it holds nothing that was committed in a later one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotChunk:
     """Up to CHUNK_BYTES. `data` belongs at `offset`, or piece by piece into `extents` if there are any, which ascend
     from `offset`; `crc32c` covers `data`.

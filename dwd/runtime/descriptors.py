@@ -12,9 +12,9 @@ import os
 import resource
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TypeVar
 
+from dwd.base.frozen import frozen
 from dwd.runtime.system_errors import Meaning, meaning
 
 RESERVE = 16
@@ -22,7 +22,7 @@ RESERVE = 16
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DescriptorLimit:
     """How many descriptors this process may have (`soft`), what it had before, and how far it may raise them."""
 

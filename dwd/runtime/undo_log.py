@@ -23,10 +23,11 @@ import struct
 import threading
 import zlib
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
 from dwd.base.clock import Rng
+from dwd.base.frozen import frozen
 
 SECTOR_BYTES = 512
 """What a disk writes as a whole."""
@@ -37,7 +38,7 @@ _NAMES = "names"
 _ROOTS = "roots"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _NameUndo:
     """Take back one change: `created` goes, `moved_to` returns to `moved_from`, `saved` returns to `restore_to`."""
 

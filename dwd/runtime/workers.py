@@ -24,6 +24,7 @@ from dwd.base.errors import (
     OutcomeUnknown,
     Unavailable,
 )
+from dwd.base.frozen import frozen
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import PACE_DEFAULT, Pacer
@@ -76,7 +77,7 @@ class WorkerState(Enum):
     """An invariant is violated: it does not run again in this process."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WorkerStatus:
     """What `dwctl worker list` shows. Times are Unix milliseconds, 0 for never."""
 

@@ -21,7 +21,7 @@ import json
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from pathlib import Path
 
@@ -29,6 +29,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, parse_hex_id
 from dwd.blocks.devices.service import LocalFragments
 from dwd.net.rpc.channels import Directory
@@ -45,7 +46,7 @@ POLL_SECONDS = 0.02
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rules:
     """What FILE says."""
 

@@ -7,17 +7,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from dwd.base.clock import Rng
+from dwd.base.frozen import frozen
 
 SECTOR_BYTES = 512
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Write:
     offset: int
     content: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Resize:
     length: int
 
@@ -31,7 +32,7 @@ class Inode:
     unsynced: list[Write | Resize] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NameChange:
     """One atomic change of names: `links` appear, `unlinks` go."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Strategy, encode_replication
 from dwd.meta.core.shard.replication.conflict_commands import Keep
@@ -22,7 +23,7 @@ _CHOICES = {keep.name.lower(): keep for keep in Keep}
 _HOOK = re.compile(r"[\w.~/-]{0,256}", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Choice:
     """What an operator said about one conflict."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
+from dwd.base.frozen import frozen
 from dwd.objects.values import Caller
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ LEADERLESS_SECONDS = 4.0
 TRANSFER_SECONDS = 3_600.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceReport:
     """A local device as it is. Sizes in bytes."""
 
@@ -86,7 +86,7 @@ class DeviceReport:
     """Its disk does not answer; the figures are the last known ones."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Exposure:
     """How the blocks of the shards led here stand, devices that are down taken into account. `uncounted` are shards
     that no walk has counted yet: they are in no figure.
@@ -97,7 +97,7 @@ class Exposure:
     uncounted: tuple[GroupId, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CertificateStatus:
     """The status of this node's certificate. Authorities are named as in `dwd.net.pki.trust`."""
 
@@ -109,7 +109,7 @@ class CertificateStatus:
     """Why it was not renewed when it should have been; empty when nothing is wrong."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class S3Listener:
     """How clients call S3 on this node, but for the port, which control has. `region` is that of signatures."""
 
@@ -143,7 +143,7 @@ class BlockReports(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionContext:
     """A node's components for multi-region operation."""
 
@@ -169,7 +169,7 @@ class RegionContext:
     """Returns lines for `dwctl status`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SurvivalContext:
     """A node's components for surviving failures inside its region."""
 
@@ -180,7 +180,7 @@ class SurvivalContext:
     door: ListenerState
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdminContext:
     """Everything the verbs use. `loop_lag` is in seconds."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
+
+from dwd.base.frozen import frozen
 
 
 class GatewayWorkerState(Enum):
@@ -16,7 +17,7 @@ class GatewayWorkerState(Enum):
     BACKING_OFF = "backing_off"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GatewayWorker:
     """`pid` is 0 between two processes. `last_end` says why the one before had to go."""
 

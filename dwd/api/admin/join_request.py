@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.validation.fields import TextField
 from dwd.base.validation.names import LABEL, NAME
@@ -14,7 +13,7 @@ _RACK = TextField(name="node.rack", about="", rules=LABEL)
 """A node's settings follow the same rules, but an unknown caller may not have validated them with `dwd.node.config`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoiningNode:
     """`request` is a PEM certificate request. `sealing_key` is the public key to encrypt the node's secrets with."""
 

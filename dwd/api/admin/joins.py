@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import os
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.join_request import JoiningNode
 from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, hex_id
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_at
 from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
@@ -27,14 +28,14 @@ TOKEN_MINUTES_MAX = 1_440
 TOKEN_MINUTES_DEFAULT = 60
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NewToken:
     token: str = field(repr=False)
     token_id: str
     expires_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinGrant:
     """The credentials for an admitted node. `certificate` and `authority` (all trusted authorities) are PEM."""
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
 
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.units import first_few
 from dwd.base.work import collect
 from dwd.meta import events
@@ -28,7 +28,7 @@ OFF, ON, DEFAULT = "off", "on", "default"
 BUCKETS_A_TURN = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Defaults:
     """Of buckets that are told nothing."""
 
@@ -36,7 +36,7 @@ class Defaults:
     encryption: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyringStatus:
     """`sealed`: (kind, version) to how many keys it wraps."""
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import LayoutEpoch
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core import risk
@@ -37,7 +38,7 @@ from dwd.meta.core.control.rows import LayoutRow
 _log = structlog.get_logger("dwd.admin")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Planned:
     """`digest` is of the encoded layout; `changes`: it differs from the one in force."""
 

@@ -6,7 +6,7 @@ Whoever is admitted, renewed or revoked is in the log with who asked for it, in 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 
 import structlog
@@ -17,6 +17,7 @@ from dwd.api.admin.joins import open_cluster_authority
 from dwd.api.admin.version_wait import propose
 from dwd.api.plugins.access import role_name
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id, stamp_ms
 from dwd.base.units import time_left
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
@@ -33,7 +34,7 @@ ROLES = {role_name(role): role for role in Role}
 _log = structlog.get_logger("dwd.admin")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Issued:
     """`certificate` and `authority` are PEM. `row` is as it was committed."""
 
@@ -175,7 +176,7 @@ def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
     return lines
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Made:
     peer: Peer
     certificate: bytes

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import Choice, choose
@@ -37,7 +36,7 @@ LISTED = (
 """Of the families, those that have a name elsewhere or are typical."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Explanation:
     """`bucket` is empty when none was named; `domains` are the cluster's or those that were imagined."""
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.queries import GetBucket, GetUser
@@ -15,7 +14,7 @@ from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage
 from dwd.net.middleware.current import changed
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QuotaView:
     """A quota, and how much of it is used, all versions and the bytes of conflict records counted."""
 

@@ -7,10 +7,10 @@ recovery.EPOCH = JSON     a setting of control; EPOCH in 16 hex digits. The whol
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 
 from dwd.base.errors import DwError
 from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id, parse_hex_id
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
@@ -21,7 +21,7 @@ SURVIVORS_MAX = 40
 """Named in the record, which has to fit a setting."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecoveryRecord:
     epoch: int
     plan: str

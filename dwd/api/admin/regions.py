@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.joins import open_cluster_authority
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.regions import FederationConfig, Invitation, Region, RegionState
 from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.control.replication.commands import Account
@@ -21,7 +22,7 @@ from dwd.regions.membership.core import config_changes
 INVITATION_MINUTES_DEFAULT = 60
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionSpec:
     """The requested changes to a region. A field that is None or empty is left unchanged."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import ssl
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 import structlog
 
@@ -13,6 +13,7 @@ from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import check_unused, forget_tiers
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.rows import KeySource, RemoteRow
@@ -28,7 +29,7 @@ _TOKEN = re.compile(r"[!-~]{1,4096}")
 _log = structlog.get_logger("dwd.admin")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteSpec:
     """A remote's requested settings. Without an endpoint, an existing remote keeps its own and a new one uses AWS."""
 

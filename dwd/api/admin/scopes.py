@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.version_wait import await_version
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.meta.core.control.job_rows import JobRow
@@ -47,7 +47,7 @@ _JOBS = frozenset({"object.delete", "bucket.empty"})
 """These kinds touch nothing but the bucket that they name."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scope:
     buckets: tuple[str, ...]
     """Names, of which those that end in a star stand for all that begin so."""

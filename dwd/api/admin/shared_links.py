@@ -6,13 +6,14 @@ A link is a presigned S3 URL. It is signed with a key of the bucket's owner, who
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.users import user_view
 from dwd.api.admin.version_wait import await_version
 from dwd.base import subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -34,14 +35,14 @@ REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
 REVOCATIONS_VERSION = 19
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Link:
     url: str = field(repr=False)
     expires_unix_ms: int
     access_key: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Revocation:
     until_unix_ms: int
 

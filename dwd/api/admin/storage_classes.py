@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.api.admin import profiles
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.version_wait import await_version
 from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.choice import Choice, choose
@@ -25,7 +24,7 @@ ON_THEIR_WAY_SECONDS = 120
 """Longer than a block takes that was begun before a class got another place."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClassView:
     """A class, and what it means in a bucket as new ones are. `profile`: what an operator gave it; empty: nothing.
     `depot`: where its blocks are kept; until they are there, and where there is none, `choice` says how.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import form, length
@@ -35,7 +36,7 @@ _USER_NAME = declare(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UserView:
     user: UserRow
     keys: tuple[AccessKeyRow, ...] = field(default=())

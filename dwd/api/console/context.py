@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.rpc.handlers import Servicers
 from dwd.api.console.options import ConsoleOptions
 from dwd.api.console.sessions import Links, RoleOf
 from dwd.api.rest.authentication import Tokens
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.net.middleware.chain import Middleware
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConsoleContext:
     """`ensure_fresh` raises Unavailable while this node's replica of the control group is stale."""
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Literal
+
+from dwd.base.frozen import frozen
 
 Unit = Literal["", "/s", "B", "B/s", "s", "%"]
 """With "%" the values are shares, of which 1 is all."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Line:
     """One value for each time of its graph. None is a gap, and is drawn as one."""
 
@@ -22,7 +23,7 @@ class Line:
     dashed: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Graph:
     """`unix_ms` ascend. `dots` marks each value, for measurements that are few and far between."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.api.console.page import View
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 
 SPANS = {"15m": 900, "1h": 3_600, "6h": 21_600, "24h": DAY_SECONDS, "7d": 7 * DAY_SECONDS, "30d": 30 * DAY_SECONDS}
@@ -17,7 +17,7 @@ POINTS = 120
 STEP_SECONDS_MIN = 10
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Recorded:
     """The answer to some queries. Every series has a value, or None for a gap, at each of the times."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dwd.base.frozen import frozen
 
 ROOT = "/ui"
 SIGN_IN = f"{ROOT}/sign-in"
@@ -11,7 +11,7 @@ LIVE = f"{ROOT}/live"
 STATIC = f"{ROOT}/static/"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConsoleOptions:
     """`node` tells this node's cookie from those of other nodes on the same host, which browsers mix."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Any
 
@@ -14,6 +14,7 @@ from dwd.api.s3.body import BodySource
 from dwd.api.s3.exchange import Reply
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer
@@ -36,7 +37,7 @@ class Arguments(dict[str, str]):
         return found
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class View:
     """Somebody's look at a page. Every call of the admin API is made with that person's role.
 
@@ -70,7 +71,7 @@ class View:
         return self.role in (METHODS[PREFIX + what].roles if "/" in what else job_roles(what))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Part:
     """A piece of a page, rendered by the macro `name` from what `load` returns. One that fails shows why, in its place.
 
@@ -84,7 +85,7 @@ class Part:
     """It is rendered for each viewer apart, because it shows objects, and looks at those are checked and recorded."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Done:
     """What an action tells the person. With `go_to` the browser goes to that address."""
 
@@ -92,7 +93,7 @@ class Done:
     go_to: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Transfer:
     """A request whose body or answer is not a page, such as an upload or a download."""
 
@@ -101,7 +102,7 @@ class Transfer:
     body: BodySource
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TransferRoute:
     """A route for uploads or downloads. Any method but GET needs the CSRF token in the header X-CSRF-Token."""
 
@@ -123,7 +124,7 @@ class Section(Enum):
 Action = Callable[[View, Arguments], Awaitable[Done]]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     """One page. The macro `page` of its template lays it out, and puts each part where it writes `parts.NAME`."""
 

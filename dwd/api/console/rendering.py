@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -19,13 +18,14 @@ from dwd.api.console.options import STATIC
 from dwd.api.console.page import Values
 from dwd.api.points import CONSOLE_PAGES
 from dwd.base.escaping import visible_lines
+from dwd.base.frozen import frozen
 from dwd.base.redundancy import single_copies
 
 HERE = Path(__file__).parent
 MEDIA_TYPES = {".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StaticFile:
     """`version` changes with the content, so browsers may keep a file for good."""
 

@@ -6,9 +6,8 @@ Only admins let nodes join, because whoever runs a node holds the cluster's keys
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
@@ -29,7 +28,7 @@ EVERYBODY = frozenset(Role)
 NOBODY = frozenset[Role]()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Access:
     """Who may call one method. `without_control`: also where this node's copy of control is too old to go by; such
     methods look, or recover a quorum that is lost. `effect` is needed only where `dwd.api.admin.rpc.middleware.calls`

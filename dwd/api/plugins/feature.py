@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from dwd.api.plugins.access import Access
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.control.state import Part
@@ -31,7 +32,7 @@ def has_records(*kinds: str) -> Condition:
     return lambda context: any(map(context.meta.view.has_records, kinds))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Service:
     """A service of the admin API. It is served over gRPC and REST, and to the console and to runbooks."""
 
@@ -110,7 +111,7 @@ class ExtensionPoint(Generic[T]):
         return [lazy.load_now(one.reference) for one in self.registered]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Feature:
     """Everything that one folder of `dwd.features` adds to a node."""
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeVar
 
 from dwd.api.rest.core.digests import content_sha256
@@ -19,6 +18,7 @@ from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.exchange import Reply
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.json_read import Json, read_json
 from dwd.base.validation.rules import UTF8, length
@@ -51,7 +51,7 @@ _OF_BODY = ("content-length", "transfer-encoding", "content-md5")
 """Headers that say something of the body."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RestContext:
     """The dependencies that all requests share. `filling` limits the buffers that receive request bodies."""
 
@@ -63,7 +63,7 @@ class RestContext:
     middleware: Middleware
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Exchange:
     """One request that was admitted. `principal` is None where anybody may ask."""
 
@@ -177,7 +177,7 @@ class Exchange:
 Handler = Callable[[Exchange], Awaitable[Reply]]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Endpoint:
     """An operation and what carries it out."""
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.frozen import frozen
 from dwd.net.middleware.request import Request
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MountRequest:
     """One request. The mount writes the caller and the error into `record`."""
 

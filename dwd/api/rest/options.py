@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RestOptions:
     """Times are seconds, sizes bytes."""
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
 from dwd.meta.core.control.rows import TokenRole, TokenScope
 from dwd.net.pki.peers import Peer
 from dwd.objects.values import Caller
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Principal:
     """The bearer of a token that is in force."""
 

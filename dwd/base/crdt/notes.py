@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.crdt.clock import Vector, covers, vector_of
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 
 
@@ -27,7 +28,7 @@ class Note:
     value: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Notes:
     """`kept` are sorted by name and dot. `seen` covers every edit so far, also those whose notes are gone."""
 

@@ -9,16 +9,17 @@ Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutativ
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.crdt.clock import Vector, covers, lowest_dot, region_of, vector_of
 from dwd.base.crdt.notes import UNEDITED, Notes, merge_notes
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 
 NO_DOT = Stamp(0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ruling:
     """The writes of clients behind a write that a strategy made (`dwd.base.crdt.resolutions`)."""
 
@@ -30,7 +31,7 @@ class Ruling:
     """The write that the ruling counts as."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Replacement:
     """The write that keeps the contents of a closed conflict record. Its key is the record's, followed by `suffix`."""
 
@@ -38,7 +39,7 @@ class Replacement:
     dot: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Register:
     """A write, or with `deleted` a tombstone."""
 

@@ -9,11 +9,11 @@ Invariant: an object has every class whose label matches it. So a label never lo
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 
 from dwd.base.choices import parse_choice
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
@@ -42,7 +42,7 @@ REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
 _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Label:
     """Gives a class to the objects under `prefix`; with a `tag` (name and value), only to those that carry it."""
 
@@ -59,7 +59,7 @@ class Label:
         return key.startswith(self.prefix) and (self.tag is None or tags.get(self.tag[0]) == self.tag[1])
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Retention:
     """No version of the class is deleted before it is so many `seconds` old."""
 
@@ -69,7 +69,7 @@ class Retention:
     """It was set for all buckets, so a bucket that gains the class takes it over."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Hold:
     """No version of the class is deleted until the hold is released. `everywhere` is as in `Retention`."""
 
@@ -81,7 +81,7 @@ class Hold:
     reason: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Classification:
     labels: tuple[Label, ...] = ()
     retentions: tuple[Retention, ...] = ()

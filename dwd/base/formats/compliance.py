@@ -5,11 +5,11 @@ Hazard: the names of frameworks, checks and states appear in stored histories an
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 
 REFUSAL = "compliance.refused."
@@ -71,7 +71,7 @@ class State(StrEnum):
     VIOLATED = "violated"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scope:
     """A framework that is enabled for one bucket or, without one, for the cluster and all its buckets."""
 
@@ -79,7 +79,7 @@ class Scope:
     bucket: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CheckFinding:
     """What a probe found that keeps a check from being enforced.
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
+
 GOOD, BAD, DOUBT, INK, RULE = "#17703a", "#b3261e", "#8a5a00", "#1c2733", "#d5dae0"
 _COLOURS = {
     **dict.fromkeys(("passed", "met", "enforced", "in place"), GOOD),
@@ -37,7 +39,7 @@ class Section:
     note: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sheet:
     title: str
     verdict: str

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, RegionId
 from dwd.base.policy import TIERS, Tier
 from dwd.base.settings.keys import (
@@ -34,7 +35,7 @@ class Stored(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Layer(Generic[T]):
     """The value that one level gives. `key` is empty for the default and the tier, which control does not keep."""
 

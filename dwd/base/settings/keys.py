@@ -11,9 +11,9 @@ Hazard: commands of control depend on these forms, and daemons of earlier releas
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, RegionId, hex_id
 
 _OWNED = re.compile(r"(.+?)(?:@node/([0-7][0-9a-f]{15})|@bucket/(.+)|\.([0-9]{1,9}))")
@@ -30,7 +30,7 @@ class Level(StrEnum):
     REGION = "region"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scope:
     """Whom a value is for. With nothing named, that is the whole cluster."""
 

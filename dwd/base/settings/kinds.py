@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from dwd.base.choices import spelled_as
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.quantities import in_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_seconds
@@ -39,7 +40,7 @@ class Kind(ABC, Generic[T]):
         return self.store(value)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Whole(Kind[int]):
     """A whole number that is not negative. `unit` is a plural: "minutes"."""
 
@@ -58,7 +59,7 @@ class Whole(Kind[int]):
         return number
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Real(Kind[float]):
     """A number that may have a fraction."""
 
@@ -80,7 +81,7 @@ class Real(Kind[float]):
         return str(value).removesuffix(".0")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Size(Kind[int]):
     """Bytes, written like "64MiB"."""
 
@@ -103,7 +104,7 @@ class Size(Kind[int]):
         return rounded if parse_bytes(rounded) == value else str(value)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Duration(Kind[int]):
     """Seconds, written like "90s", "10m", "2h" or "7d"."""
 

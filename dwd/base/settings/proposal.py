@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting, Layer, Rule, Values
 from dwd.base.settings.keys import CLUSTER, Scope, split_key
 
@@ -25,7 +26,7 @@ class Texts:
         return self.by_key.get(name, "")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Effect:
     """A value that holds in a scope, or its origin, is another one afterwards."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, assert_never
 
+from dwd.base.frozen import frozen
 from dwd.base.policy import Tier, tier_name
 from dwd.base.units import format_duration
 
@@ -50,7 +50,7 @@ class RequestClass(StrEnum):
     LIST = "list"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Objective:
     """The share `target` of what the indicator counts has to be good. Without a bucket it is about the whole cluster.
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol, TypeVar
 
 from dwd.base.errors import FieldValue, InvalidArgument, InvariantViolation, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.validation.rules import Rule
 
@@ -37,7 +38,7 @@ class Declared(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Refusal:
     """How a field says no where its protocol has words of its own for it."""
 
@@ -53,7 +54,7 @@ PLAIN = Refusal()
 REPEATED_CHARACTERS_MAX = 255
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TextField:
     """A text. The first rule that does not hold is the one that a refusal names."""
 
@@ -79,7 +80,7 @@ class TextField:
                 raise refused(self.name, rule.name, rule.allowed, refusal, text, **rule.facts(text))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NumberField:
     """A whole number, judged by its value and not by how it is written."""
 

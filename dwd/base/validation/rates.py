@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import math
 from collections import OrderedDict
-from dataclasses import dataclass
 
 from dwd.base.errors import Busy
+from dwd.base.frozen import frozen
 
 CALLERS_MAX = 10_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rate:
     """`per_second` requests in the long run, `burst` at once."""
 

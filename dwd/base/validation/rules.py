@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+
+from dwd.base.frozen import frozen
 
 
 def _no_facts(_: str) -> Mapping[str, int]:
     return {}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """`name` is one of few and labels metrics. `allowed` is what a refusal tells people: "3 to 63 characters"."""
 

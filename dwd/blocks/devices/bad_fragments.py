@@ -6,8 +6,8 @@ Scrubs and compactions add to the queue. `BadFragmentWorker` finds the blocks th
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.runtime.observability import metrics
@@ -30,7 +30,7 @@ _DROPPED = metrics.counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BadFragment:
     device: DeviceId
     key: FragmentKey

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.marker import Lock, lock_directory
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLUME_BYTES, Sizes, sizes_of
@@ -26,7 +26,7 @@ class DeviceState(Enum):
     CLOSED = "closed"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceStats:
     device: DeviceId
     path: str
@@ -46,7 +46,7 @@ class DeviceStats:
     """Its disk does not answer: the figures are as last known."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceOptions:
     """`scratch`: where the index of a read-only device is copied to. `vfs`: as of FragmentIndex. The sizes are the most
     that is used; small devices use less (`dwd.blocks.devices.volumes.sizes`).

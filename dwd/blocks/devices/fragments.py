@@ -12,6 +12,7 @@ from enum import IntEnum
 from typing import Protocol
 
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.blocks.placement.topology import Topology
@@ -38,7 +39,7 @@ class CopyKey:
     copy: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PutFragment:
     """`head` is encoded (dwd.blocks.devices.volumes.fragment). Repair may use the device's reserve."""
 
@@ -54,7 +55,7 @@ class PutFragment:
         return self.purpose is not Purpose.CLIENT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Fetched:
     """`content` is verified and [offset, offset + length) of the fragment, cut at its end."""
 
@@ -62,7 +63,7 @@ class Fetched:
     content: memoryview
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HeldFragment:
     """A fragment a device has. `sound` None: its pages were not looked at. `copy` tells this copy from later ones."""
 

@@ -13,12 +13,12 @@ import errno
 import fcntl
 import json
 import os
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
 from dwd.base.clock import Rng
 from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, StorageFailed, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, ClusterId, DeviceId, hex_id, parse_hex_id
 from dwd.runtime.files import Files
 from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
@@ -33,7 +33,7 @@ class Lock(Protocol):
     def close(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Marker:
     cluster: ClusterId
     device: DeviceId

@@ -18,10 +18,11 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.units import GIB, MIB
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import Pass, ScrubState
@@ -41,7 +42,7 @@ SAVE_BYTES = GIB
 """How much may be read again after a crash."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Piece:
     """What one step read. `over`: nothing lies beyond."""
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.device_index import IndexPlace
@@ -19,7 +19,7 @@ from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.files import Files
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VolumeOpener:
     """Opens volumes. `total_bytes` is the size of the file system, which determines the size of volumes."""
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.repair_log import RepairLog
@@ -11,7 +10,7 @@ from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.walker import Walker
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HealContext:
     walker: Walker
     worker: RepairWorker

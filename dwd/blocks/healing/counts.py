@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks.healing.core.needs import BlockNeeds, Urgency
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -17,7 +18,7 @@ EXPOSED_MAX = 10_000
 """Exposed blocks whose age is kept, the oldest first."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HealthCounts:
     """Counts blocks. A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more
     node makes it unreadable, or one more device if the layout never tolerated the loss of a node.

@@ -7,10 +7,10 @@ and almost nothing once no row uses such a layout.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -36,7 +36,7 @@ class Shards(Protocol):
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Remaining:
     """The number of blocks with a fragment on the devices, and the size of those fragments."""
 

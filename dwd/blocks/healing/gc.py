@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 import structlog
 
@@ -16,6 +15,7 @@ from dwd.base import backoff
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
@@ -48,7 +48,7 @@ _COLLECTED = metrics.counter(
 _log = structlog.get_logger("dwd.blocks")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GcOptions:
     delay_seconds: float = 10.0
     """A block stays this long after it was given up: reads that began before may still want it."""

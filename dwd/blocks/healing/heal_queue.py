@@ -6,10 +6,10 @@ Losing an entry is harmless, because the next walk over the metadata finds the b
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
-from dataclasses import dataclass
 
 from dwd.base import backoff
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, GroupId, NodeId
 from dwd.base.units import MIB
 from dwd.blocks.healing.core.needs import Cause, Urgency
@@ -25,7 +25,7 @@ PARKED_SECONDS_MAX = 600.0
 """Each time in vain a block rests twice as long: what cannot be healed now must not be read over and over."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Item:
     """A block to be healed. `since_ms`: since when it needs it, as far as this leader knows."""
 
@@ -47,7 +47,7 @@ class Item:
         return (self.urgency, self.margin)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeferredRepair:
     """A block whose repair failed: why, since when, and when to retry (monotonic seconds)."""
 

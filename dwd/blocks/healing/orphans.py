@@ -15,7 +15,6 @@ Hazard: this rests on the shards' clocks (hybrid, of leaders) being right to wit
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 import structlog
@@ -23,6 +22,7 @@ import structlog
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey
@@ -76,7 +76,7 @@ class SweptDevices(Protocol):
     def devices(self) -> Sequence[SweptDevice]: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OrphanOptions:
     grace_seconds: float = ORPHAN_GRACE_SECONDS
     """A fragment of a block younger than this is nobody's business; twice disowned this far apart, it goes."""

@@ -15,11 +15,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, GroupId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
@@ -56,7 +57,7 @@ ARGUMENTS = frozenset({"bucket", "profile", "tier", "criticality", "fallback", "
 _FLAGS = {"yes": True, "no": False}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Walk:
     """Where the walk stands, and what it did. `changed`: blocks this pass found otherwise than they should be."""
 

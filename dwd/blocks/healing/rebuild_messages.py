@@ -5,19 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.meta.core.shard.rows import OwnedBlock
 
 ORDER_BLOCKS_MAX = 128
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FragmentAt:
     index: int
     device: DeviceId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockOrder:
     """Names the fragments to `make` of one block. Those in `unread` are known to be gone or wrong."""
 
@@ -26,7 +27,7 @@ class BlockOrder:
     unread: tuple[int, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RebuildOrder:
     """`layout_epoch` names the layout that the leader planned by. Blocks are `urgent` when they are exposed."""
 
@@ -51,7 +52,7 @@ class RebuiltBlock:
     """Says why the block could not be read, or a fragment not be read back."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RebuildReport:
     """The results for the first blocks of the request, in order. The other blocks were not started."""
 

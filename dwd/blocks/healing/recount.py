@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments, HeldFragment
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -29,7 +29,7 @@ class FragmentState(Enum):
     """Its device does not answer; nobody can say."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockState:
     """`fragments[i]`: device and state of fragment i; device None: it is nowhere."""
 

@@ -25,6 +25,7 @@ from dwd.base import wire
 from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_of
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -84,7 +85,7 @@ class RepairResult:
         self.outcome, self.error = Outcome.FAILED, error
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Plan:
     """`final[i]`: where fragment i will be, None: nowhere. `make`: those to be written there."""
 
@@ -95,7 +96,7 @@ class _Plan:
         return [(index, device) for index in self.make if (device := self.final[index]) is not None]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Batch:
     """What the blocks of one repair share. No fragment was written for them before `began`."""
 

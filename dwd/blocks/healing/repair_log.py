@@ -15,7 +15,6 @@ import contextlib
 import json
 import threading
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 from typing import Any
@@ -24,6 +23,7 @@ import apsw
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id, parse_hex_id
 from dwd.base.units import DAY_MS
 from dwd.runtime.sqlite_errors import short_of
@@ -66,7 +66,7 @@ class RepairState(Enum):
 Fragment = tuple[int, DeviceId]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts failures, this one too."""
 
@@ -89,7 +89,7 @@ class Entry:
     tries: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RepairFilter:
     """Selects entries. Empty fields match all. `block` is a hex id prefix, and `after_ms` bounds the end time."""
 

@@ -9,11 +9,12 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, GroupId
 from dwd.blocks.healing.recount import BlockState, FragmentState, Recount
 from dwd.blocks.reports import Reports
@@ -29,7 +30,7 @@ PAGES = "pages"
 YES, NO = "yes", "no"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VerifyProgress:
     """The counts so far. The job resumes behind `after` in `group`, which is 0 before the first shard."""
 

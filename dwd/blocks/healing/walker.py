@@ -23,6 +23,7 @@ import structlog
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex
 from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, cluster_state_of, maker_of, needs_of
 from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, WalkCounts, summed
@@ -74,7 +75,7 @@ class _Walk:
     """Lost devices that some row still names."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Done:
     """A finished pass; good while its shard and the devices stay as they were, and until `until` (monotonic seconds)
     unless the world changes.
@@ -84,7 +85,7 @@ class _Done:
     until: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Survival:
     """How one bucket's blocks in one shard survive. `rows_tell`: every device they name is up, so each survives what
     its row

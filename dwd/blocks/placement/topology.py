@@ -5,10 +5,10 @@ control; an in-memory twin serves the tests.
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.base.policy import Goal
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
@@ -24,7 +24,7 @@ class DeviceHealth(Enum):
     """Given up, by an operator or after its grace: what it held is rebuilt elsewhere."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceView:
     """A device now. `down_since_ms`: Unix milliseconds, 0 while it is up. `changed_ms`: when it or its node last came
     or went.

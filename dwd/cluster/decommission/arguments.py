@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, job_name, parse_hex_id
 from dwd.cluster.decommission.core.departure import Departure
 from dwd.meta.core.control.job_rows import arguments_of
@@ -18,7 +19,7 @@ from dwd.meta.view import ControlView
 NODE, SUCCESSOR = "node", "successor"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     """Of a plan; ids in hex. `dead`: what the node holds is given up and rebuilt."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
 from dwd.meta.core.control.lookup import device_named, node_name
 from dwd.meta.core.control.queries import Topology
@@ -17,7 +17,7 @@ from dwd.meta.jobs.kinds import JobPlan
 DEVICE = "device"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScrubProgress:
     """Of one device. `order` is that of the pass under way or of the last one; `answered`: its node did, and it
     serves.

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.cluster.failover.history import READ_SECONDS, History
 from dwd.cluster.failover.leader_handover import LeaderHandover
@@ -25,7 +25,7 @@ class Traffic(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LocalContext:
     assessor: Assessor
     history: History

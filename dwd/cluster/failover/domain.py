@@ -12,11 +12,11 @@ The nodes keep their votes and their data throughout, so nothing is copied. Canc
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Literal
 
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
@@ -42,7 +42,7 @@ NAMED_MAX = 12
 FAILOVER = AbsenceKind.FAILOVER
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     subject: str
     nodes: tuple[NodeId, ...]

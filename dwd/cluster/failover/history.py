@@ -7,10 +7,11 @@ are places in the log of control, so both agree on which that is.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.units import counted, format_duration
 from dwd.meta.core.absences import FAILOVER_JOBS
@@ -29,7 +30,7 @@ RUNNING, DONE, CANCELLED, FAILED = "running", "done", "cancelled", "failed"
 PLAN_CHANGED = "job.plan_changed"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """One failover. `manner` is "leader", "node", "zone" or "return".
 

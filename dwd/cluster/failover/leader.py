@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.numbers import parse_number
@@ -29,7 +29,7 @@ HAND_OVER = "hand over"
 _SEE = "`dwctl raft status` shows the groups and their voters"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     """Without a `group`, `source` hands over all it leads, and there is no one `target`."""
 

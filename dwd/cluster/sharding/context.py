@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.gauges import Gauges
 from dwd.cluster.sharding.store import BalancerStore
 from dwd.cluster.sharding.survey import ShardSurvey
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardContext:
     """`gauges` and `balancer` are workers."""
 

@@ -11,10 +11,10 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
@@ -45,7 +45,7 @@ PIN, LEARN, CHANGE, REMOVE, UNPIN = STEPS = (
 POLL_SECONDS = 0.5
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     """`before`, `during` and `after` are the shard's pins as settings hold them; an empty one is no pin."""
 

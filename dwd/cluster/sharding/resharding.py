@@ -6,10 +6,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, WrongShard
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
@@ -41,7 +41,7 @@ READY_SECONDS_MAX = 3_600.0
 """Voters that have not copied the shard by then never will. Until the job ends the shard cannot get others."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     """The details of a plan name the parents, and the shard keys [start, end) that they cover."""
 

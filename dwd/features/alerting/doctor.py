@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.units import counted, first_few
 from dwd.features.alerting.engine.core.outbox import dead_letters
 from dwd.features.alerting.wiring import alert_service
@@ -15,7 +16,7 @@ from dwd.features.diagnosis.core.facts import Facts
 SOURCE = "alerts"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Alerting:
     """Who would hear of an alert."""
 

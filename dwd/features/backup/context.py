@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.context import FeatureContext, per_node
@@ -21,7 +21,7 @@ from dwd.objects.transfer.remotes import Remotes
 V = TypeVar("V")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DrContext:
     """The node's services that backups, drills and runbooks share."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.units import first_few
 from dwd.features.backup.api.backups import policy_infos
 from dwd.features.backup.context import dr_context
@@ -15,7 +15,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 SOURCE = "backups"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Backup:
     """A policy. An empty `bucket` stands for the whole cluster."""
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.timetable import Timetable
@@ -28,7 +29,7 @@ START_SECONDS = 180.0
 SKEW_MS_MAX = 3_600_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Schedule:
     """A job that is started again and again. `trouble` says why it was not started when it was due last."""
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import ssl
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from dwd.api.config import S3
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.user_files import read_keys
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.backup.context import dr_context
@@ -38,7 +38,7 @@ from dwd.runtime.config.values import Address
 LISTEN_SECONDS, POLL_SECONDS = 15.0, 0.05
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ComplianceContext:
     assessor: Assessor
     enforcer: Enforcer

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name, parse_job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.report import Point, Report, Result
@@ -21,7 +22,7 @@ TREND_MAX = 12
 _ONE = "current"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Signer:
     public: str
 

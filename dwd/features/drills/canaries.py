@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.ring import SLOTS, content
@@ -32,7 +33,7 @@ LATE_MS = 30_000
 _KIND = "drill.canary"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Notes:
     """The Unix ms at which the canaries from `first` on were acknowledged. `every_seconds` 0 means switched off."""
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol, TypeVar
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.core.report import Check, Event, Report, one_line
@@ -22,7 +23,7 @@ POLL_SECONDS = 0.25
 UNTOUCHED = "this cluster's nodes and data are not touched"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DrillPlan:
     """`scope` says what is done to which cluster. `repo` names the repository that is read, if any."""
 

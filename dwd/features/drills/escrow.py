@@ -7,12 +7,13 @@ stays in control's log cannot be opened afterwards, not even with the cluster's 
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cryptography.hazmat.primitives import hpke
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.drill_run import POLL_SECONDS, DrillRun
@@ -22,7 +23,7 @@ _KIND, _ONE = "drill.envelope", "current"
 _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_128_GCM)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Envelope:
     job: JobId
     public: bytes

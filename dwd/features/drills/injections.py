@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.failovers import Outcome
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, NodeId, hex_id, job_name
 from dwd.features.backup.context import DrContext
 from dwd.meta.core.control.commands import CreateJob, SetNodeStanding
@@ -27,7 +27,7 @@ INJECTION_KIND = "drill.injection"
 POLL_SECONDS = 0.25
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Injection:
     """A node that is taken out of service, or a region whose clients are moved."""
 

@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import Busy, DwError, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.slo.objectives import Indicator
@@ -56,7 +57,7 @@ _ENDED = metrics.counter(
 _log = structlog.get_logger("dwd.dr")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Details:
     repo: str
     forced: bool

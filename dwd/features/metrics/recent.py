@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.features.metrics.columns import Chunk, Column, Sample
 from dwd.features.metrics.resolutions import FINEST
@@ -16,7 +17,7 @@ CLOSED_STRETCHES = 3
 """So many are kept beside the open one: half an hour."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Stretch:
     """The chunks of all metrics from `start` to `end`. It begins with its first sample, and ends on the grid."""
 

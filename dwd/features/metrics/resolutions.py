@@ -10,10 +10,10 @@ import math
 import operator
 from array import array
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.features.metrics.columns import (
     COUNT,
@@ -32,7 +32,7 @@ from dwd.features.metrics.columns import (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Resolution:
     """Times are in seconds. `share` is the part of the file that the resolution may keep when room is short."""
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from dataclasses import fields
 
+from dwd.base.frozen import frozen
 from dwd.features.backup.context import DrContext
 from dwd.features.runbooks.core.admin_port import AdminPort
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RunbookContext(DrContext):
     admin: AdminPort
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 import secrets as chance
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import DwError, NotFound, OutcomeUnknown, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
@@ -25,7 +25,7 @@ ORDER_MS = 600_000
 """An order that no live job names is removed after so long."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Run:
     """One run. `state` is empty until it is "done", "failed" or "cancelled"."""
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.declaration import TIER
 from dwd.base.slo.objectives import Objective, in_force
@@ -20,12 +19,12 @@ from dwd.meta.records import Records
 _ONE = "applied"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Applied:
     objectives: tuple[Objective, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Difference:
     """How the objectives in force change. Those that `changed` are as they are afterwards."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeVar
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Objective, Unit
@@ -31,7 +32,7 @@ EXCLUSIONS_MAX = 200
 _ONE = "log"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MaintenanceLog:
     """The maintenance windows that have begun, keyed by silence name. Alerting keeps them only briefly."""
 

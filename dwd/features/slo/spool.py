@@ -21,6 +21,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import Corrupt, DwError
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import MIB
 from dwd.meta.core.control.slo_counters.commands import AddTallies, TallyCell
@@ -42,7 +43,7 @@ _DROPPED = counter(
 _log = structlog.get_logger("dwd.slo")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Spooled:
     """What a file holds. It may only gain fields, and those need defaults."""
 

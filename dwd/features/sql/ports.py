@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.answers import Part
 from dwd.features.sql.core.catalogue import Catalogue, File
 from dwd.features.sql.core.findings import InjectionFinding
@@ -20,7 +20,7 @@ Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
 """The parts of one answer. They are made no faster than they are taken. Leaving the context ends the query."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Requester:
     """The sender of a query, as authenticated by the API."""
 
@@ -74,7 +74,7 @@ class Tables(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sources:
     """All that one query can reach."""
 

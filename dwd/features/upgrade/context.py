@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, NodeId
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.releases import Release
@@ -19,7 +19,7 @@ from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.ports import JobMeta
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpgradeContext:
     node: NodeId
     meta: JobMeta

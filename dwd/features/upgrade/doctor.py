@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.checks.nodes import nodes_by_value
@@ -15,7 +15,7 @@ from dwd.features.upgrade.progress import upgrade_progress
 SOURCE = "upgrade"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Upgrade:
     """An upgrade that is not over."""
 

@@ -11,9 +11,10 @@ After a failure or a cancel the cluster serves as it stands, and another job of 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description, checksum_changed
@@ -38,7 +39,7 @@ PACE = "rows_per_second"
 PACES = range(10, 1_000_001)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     version: int
     number: int

@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import SERIES, Release, skips_a_series
@@ -37,7 +38,7 @@ FINALIZED = "(finalised at dwd "
 """Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Details:
     number: int
     lowers: bool

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
 from dwd.features.slo.core.burns import breach
@@ -32,7 +32,7 @@ FIRST_RUNNER = Release(1, 1, 0)
 """No earlier release can run the job of an upgrade."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RolloutFailure:
     """Why a rollout did not complete. `ours` is true if the new release may be the cause."""
 

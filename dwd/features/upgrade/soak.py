@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_duration
 from dwd.features.metrics.local import STEP
@@ -21,7 +20,7 @@ RECENT_SECONDS = 60
 """A fault that begins late would drown in the whole soak, so the last minute is also judged by itself."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SoakResult:
     """`text` is the fault of a canary that has failed, and the evidence of one that has passed."""
 

@@ -6,13 +6,13 @@ import asyncio
 import zipfile
 import zlib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
 
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.formats.advisories import OSV_DUMP_URL
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.base.user_files import decode
 from dwd.features.vulnerabilities.core import database
@@ -31,7 +31,7 @@ RECORDS_MAX = 500_000
 _SUFFIXES = (".json", ".yaml")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Built:
     count: int
     as_of_unix_ms: int

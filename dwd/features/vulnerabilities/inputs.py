@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
 from dwd.features.vulnerabilities.core import database
@@ -20,7 +20,7 @@ from dwd.features.vulnerabilities.online.lookup import Online, ask
 TEXT_BYTES_MAX = 16 * MIB
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Offline:
     """A database, and the public key that it must be signed with, in hex."""
 

@@ -9,13 +9,13 @@ import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, StorageFailed
 from dwd.base.formats.advisories import Severity
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import DAY_SECONDS, first_few
 from dwd.base.version import VERSION
@@ -37,7 +37,7 @@ RECORD_SECONDS = 10.0
 UNTOLD_MAX = 10
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Plan:
     """How a node scans itself, and the file in which it keeps its last scan."""
 
@@ -49,7 +49,7 @@ class Plan:
     kept_at: Path
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Kept:
     scan: Scan
     inputs: str

@@ -10,10 +10,11 @@ Invariant: its time runs from the stamp that the log gave the row. The clock of 
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.remarks import kept_remark
 from dwd.meta.core.control.commands import SetSetting
@@ -37,7 +38,7 @@ class AbsenceKind(StrEnum):
     """The balancer gives it nothing to lead."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Notice:
     """What is announced. `seconds` None means until further notice. `closed`: a failover refuses clients by now.
 
@@ -52,7 +53,7 @@ class Notice:
     asked_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Absence:
     """A notice as control keeps it. `stored` is the text of its row."""
 

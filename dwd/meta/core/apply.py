@@ -13,7 +13,6 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.errors import (
@@ -21,6 +20,7 @@ from dwd.base.errors import (
     DwError,
     InvariantViolation,
 )
+from dwd.base.frozen import frozen
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import idempotency as answers
 from dwd.meta.core import versioning
@@ -48,14 +48,14 @@ from dwd.meta.core.versions import KNOWN, Versions
 _OF_VERSIONS = (SetVersion, LowerVersion, MigrateRows)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegisterSession:
     """The first command of a session. Its envelope's `sequence` and `lowest` are an index of the log that had been
     applied when the session's id was chosen; 0 for none.
     """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Checkpoint:
     """Every replica records its state hash by this definition, as of all entries before this one."""
 
@@ -69,7 +69,7 @@ Record = Callable[[int], None]
 """Called with a checkpoint's definition once every row is as it is to be compared."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Envelope:
     """A command and who sent it. `lowest` is the least sequence the session has no answer for yet, `version` the least
     active version of a group that does all that is asked: every binary refuses it before, also one that would not see

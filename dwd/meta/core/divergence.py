@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, ReplicaId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StateReport:
     """A node's report about one replica at one checkpoint."""
 
@@ -25,7 +25,7 @@ class StateReport:
     quarantined: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MemberReport:
     """A member that stores data, and its report. The report is None if its node did not answer."""
 
@@ -39,14 +39,14 @@ class MemberReport:
         return self.said is not None and bool(self.said.digest) and not self.said.rot and not self.said.quarantined
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DivergedReplica:
     node: NodeId
     replica: ReplicaId
     reason: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StateComparison:
     """`right` lists the voters with the correct state. If that is unknown, it is empty and `disputed` says why."""
 

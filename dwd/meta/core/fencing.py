@@ -8,16 +8,15 @@ Source: Kleppmann, "How to do distributed locking" (fencing tokens).
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 
 FENCED = "job.fenced"
 """The code of every refusal: whoever meets it no longer runs the job, and must not go on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Fence:
     """The job a command belongs to, and the epoch of the lease its sender holds."""
 

@@ -13,9 +13,8 @@ Invariant: a group below VERSION stores nothing, which matches the daemons that 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import Busy, Conflict, DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.meta.core.outcome import Outcome, decode_outcome, encode_outcome
@@ -41,7 +40,7 @@ CREATE TABLE answered (
 """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Once:
     """`key` names the request, `request` says what it asks for: digests of 32 bytes, both opaque here."""
 

@@ -18,8 +18,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, group_kind
 
 GAP = 2
@@ -28,7 +28,7 @@ RELIEF = 0.8
 """A hand-over for load leaves both nodes below this share of what the busier one leads now."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LedGroup:
     """A group and the nodes that could lead it just as well."""
 
@@ -36,7 +36,7 @@ class LedGroup:
     fit: tuple[NodeId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Leading:
     """What a node says of itself. `reluctant`: its disk is slow or its clock wrong, it gives away what it leads."""
 
@@ -44,7 +44,7 @@ class Leading:
     reluctant: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Move:
     group: GroupId
     source: NodeId

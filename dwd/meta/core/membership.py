@@ -16,8 +16,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding
@@ -35,7 +35,7 @@ LEARNERS_AT_ONCE = 16
 """So many join a large group in one step, because each step writes the list of all members to all members."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Desired:
     """Nodes that should vote, nodes that should only listen, nodes that should only vote."""
 
@@ -67,7 +67,7 @@ class Desired:
         }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StepChange:
     """`kind` and the node it concerns; `replica` names a present member, 0 where a new one is to be made."""
 
@@ -76,7 +76,7 @@ class StepChange:
     replica: ReplicaId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Step:
     """Changes to be made at once; or, without any, the node to hand leadership to."""
 
@@ -84,7 +84,7 @@ class Step:
     hand_over: NodeId | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LeaderView:
     """What the leader knows of its group."""
 

@@ -13,16 +13,16 @@ meant. Of control every other node listens, pinned or not.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, parse_hex_id
 from dwd.raft.core.types import Configuration, MemberRole
 
 PREFIX = "raft.members."
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pin:
     """Who is to be what in `group`."""
 

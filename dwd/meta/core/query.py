@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 
 AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Query(Generic[AnswerT_co]):
     """A question to one group's database, answered from a single read transaction."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardQuery(Query[AnswerT_co]):
     """A query that only a shard answers."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StaleQuery(Query[AnswerT_co]):
     """A replica that has applied `index_min` answers this at once, and wakes nobody. None asks for the newest state."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import Any, LiteralString, Protocol
 
 from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, LogIndex, Stamp
 from dwd.base.notifications import RequestOrigin
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
@@ -54,7 +54,7 @@ class Tx(Reader, Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class At:
     """The slot of the log a command stands in."""
 

@@ -14,9 +14,10 @@ Hazard: an upgrade may depend on the rows of its transaction alone, and stays as
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.migrations import checksum_of, require_ordered
 from dwd.base.releases import THIS_SERIES
 from dwd.meta.core import idempotency
@@ -122,7 +123,7 @@ UPGRADES: Mapping[int, Upgrade] = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Versions:
     """What a binary knows. Raises InvariantViolation unless there is an upgrade to each version that needs one."""
 

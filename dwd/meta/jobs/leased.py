@@ -11,10 +11,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.meta import events
 from dwd.meta.core.control.commands import ControlCommand, FinishJob, ReportJob
@@ -29,7 +29,7 @@ from dwd.meta.jobs.kinds import JobPlan, LeaseLost
 from dwd.meta.jobs.ports import JobMeta
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobOptions:
     """Times in seconds."""
 

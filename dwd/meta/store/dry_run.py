@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import threading
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 
 import apsw
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.migrations import Scope
 from dwd.meta.core import versioning
 from dwd.meta.core.migrations import applied_table
@@ -27,7 +27,7 @@ PACE = 1.0
 """A dry run pauses for as long as it works, because the node is also serving clients."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DryRunResult:
     rows: int = 0
     """How many rows were walked."""

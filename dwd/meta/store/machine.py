@@ -18,6 +18,7 @@ from time import thread_time
 import apsw
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, NotFound, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind, stamp_ms
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.apply import AuditCommands, ControlCommands, Engine, ShardCommands
@@ -58,7 +59,7 @@ Changed = Callable[[frozenset[Part]], None]
 """Called on the group's thread after a commit that changed control."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Live:
     """What readers open. `number` counts the generations this process has seen: a change means: open anew."""
 

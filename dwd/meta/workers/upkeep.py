@@ -4,9 +4,8 @@ command, old tombstones.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
@@ -25,7 +24,7 @@ QUIET_SWEEP_SECONDS = 3_600.0
 """Of a shard that has not changed since: what it holds may have grown old enough."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpkeepOptions:
     list_hours: float = 6.0
     """A put under way that staged nothing for so long is abandoned."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import Hint
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GossipReply:
     """A node's reply: its own address, and those that it has heard for others."""
 

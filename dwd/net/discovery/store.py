@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id
 from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint
 from dwd.runtime.files import Files
@@ -22,7 +22,7 @@ HINTS_MAX = 1_000
 """As many nodes as a cluster may have."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Remembered:
     own: Hint | None
     hints: tuple[Hint, ...]

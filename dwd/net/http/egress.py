@@ -18,7 +18,6 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 import aiohttp
@@ -27,6 +26,7 @@ from aiohttp.http import HttpProcessingError
 from yarl import URL
 
 from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.net.http.tls import client_context
 
 DIAL_SECONDS = 3.0
@@ -56,7 +56,7 @@ _RESERVED = _networks("192.0.0.0/24", "2001::/23", "3fff::/20")
 _NAT64 = IPv6Network("64:ff9b::/96")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EgressPolicy:
     """Where a connection may go: to these networks, and to the Internet if `public` is set."""
 

@@ -10,12 +10,12 @@ import asyncio
 import socket
 import struct
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
 
 from aiohttp import web
 
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import KIB
 from dwd.net.http.limiter import Permit
@@ -32,7 +32,7 @@ allows no larger ones.
 _BYTES_ACKED = struct.Struct("=120xQ")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HttpLimits:
     """What a connection may take. Times are seconds, sizes bytes."""
 
@@ -119,7 +119,7 @@ class _Protocol(GuardedProtocol):
         return self._malformed()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sender:
     """The other end of a connection."""
 

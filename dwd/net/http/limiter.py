@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -43,7 +44,7 @@ TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "h
 STOPPING = "stopping"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConnectionLimits:
     """The limits of one listener. `head_bytes_max` bounds the unfinished head of one connection, and `head_bytes_total`
     those of all.

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import secrets
 import string
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "access keys"
@@ -19,7 +20,7 @@ _SECRET_ALPHABET = string.ascii_letters + string.digits
 """No `/` and `+`, which AWS has: tools that put a secret in a URL or a shell line trip over them. 238 bits remain."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccessKey:
     """The id names the key in the open; the secret never leaves in a repr, a log or an error."""
 

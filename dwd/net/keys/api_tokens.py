@@ -13,7 +13,9 @@ import hmac
 import re
 import secrets
 import string
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from dwd.base.frozen import frozen
 
 PREFIX = "dwt_"
 _ID_ALPHABET = string.ascii_lowercase + "234567"
@@ -22,7 +24,7 @@ _ID_CHARS, _SECRET_CHARS = 16, 43
 _TOKEN = re.compile(rf"({PREFIX}[a-z2-7]{{{_ID_CHARS}}})_[A-Za-z0-9]{{{_SECRET_CHARS}}}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ApiToken:
     """`word` is what the bearer sends, and a secret."""
 

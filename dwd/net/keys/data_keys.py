@@ -20,12 +20,13 @@ from __future__ import annotations
 
 import hmac
 import os
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
 
 FORMAT = 1
@@ -51,7 +52,7 @@ class Scheme(IntEnum):
     CUSTOMER = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyEnvelope:
     """Records in an object's row how its data is encrypted. `box` holds the wrapped data key, and is empty for inline
     data under the bucket's key.

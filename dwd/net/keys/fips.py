@@ -15,7 +15,6 @@ import hmac
 import ssl
 from collections.abc import Callable
 from ctypes import c_char_p, c_int, c_size_t, c_uint, c_void_p
-from dataclasses import dataclass
 from typing import Any
 
 from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
@@ -24,6 +23,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import SafetyRefused
+from dwd.base.frozen import frozen
 
 PROVIDER = b"fips"
 HOW_TO = "see docs/how-to/run-in-fips-mode.md, or set crypto.fips = false"
@@ -34,7 +34,7 @@ _HMAC_OF_JEFE = "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec384
 _AES_GCM_OF_ZEROS = "cea7403d4d606b6e074ec5d3baf39d18d0d1c8a799996bf0265b98b5d48ab919"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Provider:
     """The FIPS provider of Python's OpenSSL. `passed_by` are algorithms that another provider carries out."""
 

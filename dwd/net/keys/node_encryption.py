@@ -9,7 +9,7 @@ Source: RFC 7748, RFC 5869; the construction is that of ECIES (SEC 1, 5.1).
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes
@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 
 FORMAT = 1
 KEY_BYTES = 32
@@ -28,7 +29,7 @@ _LABEL = b"dwd sealed box 1\0"
 _NONCE = bytes(12)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeKeyPair:
     """A node's X25519 pair, 32 raw bytes each."""
 

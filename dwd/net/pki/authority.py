@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
@@ -20,6 +20,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.credentials import (
@@ -54,7 +55,7 @@ PURPOSE = "authority"
 CONTEXT = b"cluster authority key"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Authority:
     """`certificate` and `key` are PEM: the whole of what must be kept."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -11,13 +11,14 @@ from cryptography.x509.oid import NameOID
 
 from dwd.base import crypto_policy
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId
 from dwd.net.pki.peers import load_certificate
 
 CURVE: type[ec.EllipticCurve] = getattr(ec, crypto_policy.CURVE)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Credential:
     """All three in PEM. The key is never part of a repr."""
 
@@ -27,7 +28,7 @@ class Credential:
     key: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyRequest:
     """A fresh private key and the signing request for it, both in PEM. The key stays where it was made."""
 

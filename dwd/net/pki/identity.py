@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 
 from dwd.base.clock import Clock
@@ -31,6 +31,7 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki.credentials import Credential, check_pair
@@ -56,7 +57,7 @@ _FINALIZED = "2 (finalised at dwd "
 _CERTIFICATE_MARK = b"-----BEGIN CERTIFICATE-----"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Identity:
     """Everything that makes this machine that node."""
 

@@ -14,7 +14,6 @@ certificates read from disk, and for the moment a long-lived stream outlives its
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 from functools import lru_cache
@@ -25,6 +24,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, Unauthenticated, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_FORM
@@ -64,7 +64,7 @@ class PeerKind(Enum):
 CERTIFIED = (PeerKind.NODE, PeerKind.OPERATOR, PeerKind.JOIN)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Peer:
     """A caller whose certificate is signed by this cluster's authority, or whose token control knows. `node_id` is set
     for nodes only.

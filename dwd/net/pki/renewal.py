@@ -6,11 +6,12 @@ days 30 are left when it begins, the first alarm comes at 21, the urgent one at 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import timedelta
 from enum import IntEnum
 
 from cryptography import x509
+
+from dwd.base.frozen import frozen
 
 RENEW_AT = 3
 """One part in so many of the life is left."""
@@ -32,7 +33,7 @@ class Alarm(IntEnum):
     EXPIRED = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Life:
     """How long a certificate is valid: its first and last moment, in Unix milliseconds."""
 

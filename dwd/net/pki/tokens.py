@@ -15,7 +15,7 @@ import base64
 import binascii
 import re
 import struct
-from dataclasses import dataclass, field
+from dataclasses import field
 
 import google_crc32c
 from cryptography.hazmat.primitives import serialization
@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId
 from dwd.base.units import format_duration
 from dwd.net.pki.credentials import CURVE, Credential, certificate_pem, load_private_key, private_key_pem
@@ -39,7 +40,7 @@ _CHECKSUM = struct.Struct(">I")
 _ANY_PREFIX = re.compile(r"dwd(\d+)\.")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinToken:
     """`addresses` are gRPC addresses of nodes to ask, `host:port`; `credential` is of kind join."""
 

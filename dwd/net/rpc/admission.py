@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.net.pki.peers import Peer
 
 Behaviour = Callable[[Any, Any], Any]
@@ -49,7 +49,7 @@ class CallInterceptor(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Limits:
     """Over these, a call is refused with Busy before anything is done for it."""
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
@@ -19,6 +18,7 @@ import grpc
 import structlog
 
 from dwd.base.errors import Busy, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN, node_server_name
@@ -52,7 +52,7 @@ class Directory(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Kept:
     address: str
     channel: grpc.aio.Channel

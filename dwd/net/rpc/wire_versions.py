@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 
 METADATA_KEY = "dwd-wire"
 _RANGE = re.compile(r"([1-9][0-9]{0,8})-([1-9][0-9]{0,8})", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WireVersions:
     least: int
     most: int

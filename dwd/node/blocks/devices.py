@@ -21,6 +21,7 @@ import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id, parse_hex_id
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
@@ -37,7 +38,7 @@ _ROOT = Path("/")
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KnownDevice:
     """The device and mount point that a directory had when it was last healthy."""
 
@@ -103,7 +104,7 @@ def _local(slot: DeviceDir, device: DeviceId) -> LocalDevice:
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceSetup:
     """What is needed to open devices. `make_pool` makes the threads of one device, so that a hanging disk holds up no
     other. `data_is_fresh` says that the data directory was empty at this start (new, or on a new disk).

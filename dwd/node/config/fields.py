@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.validation.fields import Refusal, declare, refused
 from dwd.node.config.accepted import rules_of
 from dwd.node.config.load import fault_of, sections_of
 from dwd.node.config.settings import Settings
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingField:
     """A key of the settings file. `name` is its section and key: "raft.tick_ms"."""
 

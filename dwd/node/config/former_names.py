@@ -6,16 +6,16 @@ A former name works in every later release, with a warning. `dwd migrate` rewrit
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.base.releases import series_at
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.offline.settings_text import holder_of
 from dwd.node.config.faults import Fault
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FormerName:
     """A name that was found in the file or in the environment."""
 

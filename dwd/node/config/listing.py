@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
 from pydantic import BaseModel
 
+from dwd.base.frozen import frozen
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
 
 HIDDEN = "(set, not shown)"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingRow:
     """`value` as a settings file says it; of a secret only whether there is one."""
 

@@ -9,10 +9,10 @@ prints that. So data that is too new for it has the format "2 (finalised at dwd 
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.releases import SERIES, series_at
 from dwd.runtime.files import Files
 
@@ -20,7 +20,7 @@ FORMAT = 2
 _FIRST = SERIES[0]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DataMarker:
     cluster: str
     node: str

@@ -5,9 +5,8 @@ It may be behind what the cluster knows by now. Whoever reads holds the claim on
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import Corrupt, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, Stamp, hex_id
 from dwd.meta.core.control import read
 from dwd.meta.core.control.queries import Topology
@@ -21,7 +20,7 @@ from dwd.runtime.files import Files
 NO_COPY = "take another node of the cluster, one that was a member for some time"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StoppedControl:
     """`stamp` is of the last change that this node applied."""
 

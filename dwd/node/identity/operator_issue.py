@@ -8,13 +8,13 @@ that lies in the directory already: then nothing but the certificate changes.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from dwd.api.admin.rpc.issue_client import OperatorGrant, ask_for_operator
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
 from dwd.base.user_files import read_keys, read_text
 from dwd.net.pki import identity as identities
@@ -25,7 +25,7 @@ from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class IssuedDirectory:
     """What was written where."""
 

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import getpass
 import os
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from dwd.base.clock import Clock
@@ -27,6 +26,7 @@ from dwd.base.errors import (
     NotFound,
     SafetyRefused,
 )
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.queries import Topology
 from dwd.net.keys.keyring import decrypt_keyring
@@ -52,7 +52,7 @@ SILENT_MAX = timedelta(days=400)
 """After a longer silence the operator has to say that the clock is right."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecoveredIdentity:
     """What was done. `checked` says, a sentence each, what the clock was compared with."""
 

@@ -6,13 +6,14 @@ recovered.json   a list, oldest first: when, by whom, which certificate took the
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from datetime import datetime
 
 import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import load_certificate
@@ -25,7 +26,7 @@ ACTION = "node:RecoverIdentity"
 _log = structlog.get_logger("dwd.node")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Recovery:
     """`serial` is of the certificate that was made, in hex; times are Unix milliseconds."""
 

@@ -7,9 +7,9 @@ when a device comes or is given up. Devices that are merely down stay in it: wha
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.units import GIB
 from dwd.meta.client import MetaClient
@@ -26,7 +26,7 @@ REASON_CHARACTERS_MAX = 200
 NOT_CONFIGURED = "not among the devices of its node's settings"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LocalDevice:
     """A device directory of this node. `failed` says why it is out of service, `suspect` why it may lack fragments
     that it should hold; `given_up` are the ids of devices that were here before and whose data is gone.

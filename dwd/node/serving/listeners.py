@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
 from dwd.api.admin.rpc.handlers import AdminHandlers
@@ -14,6 +13,7 @@ from dwd.api.points import LISTENERS
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server, s3_sockets
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.cluster.failover.listener_state import ListenerState
@@ -42,7 +42,7 @@ from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.observability.health import Health
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listeners:
     """`addresses` are what others are told to call, with the ports really bound."""
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import base64
 import json
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, ClusterId, NodeId, hex_id
 from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
 from dwd.meta.core.control.operators import FOUNDER
@@ -38,7 +39,7 @@ BOOTSTRAP_CONTEXT = b"cluster bootstrap"
 FIRST_USER = "admin"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Bootstrap:
     """What the first run proposes. Bytes are already sealed with the cluster keys."""
 
@@ -58,7 +59,7 @@ class Bootstrap:
     operator_expires_unix_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Initialised:
     """What `dwd init` shows."""
 

@@ -7,12 +7,13 @@ The identity is written last, which completes the join.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc.join_client import ask_to_join
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Corrupt, DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, NodeId, hex_id, parse_hex_id
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
@@ -32,7 +33,7 @@ from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Pending:
     """The saved state of a join in progress."""
 

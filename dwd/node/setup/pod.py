@@ -10,11 +10,11 @@ import asyncio
 import json
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.features.upgrade.kubernetes.core.objects import Resource, ordinal_of
 from dwd.features.upgrade.kubernetes.join_secret import JoinSecret, secret_patch
 from dwd.features.upgrade.kubernetes.ports import ApiServer
@@ -31,7 +31,7 @@ POLL_SECONDS = 1.0
 TOKEN_SECONDS = 300.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Preparation:
     settings: Settings
     api: ApiServer

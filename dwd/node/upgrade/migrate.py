@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.releases import require_not_later
 from dwd.features.upgrade.offline.history import Applied
@@ -22,7 +22,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Migrated:
     version: int
     """The active version that the node's data has reached."""

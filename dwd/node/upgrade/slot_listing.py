@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.units import counted
 from dwd.features.upgrade.slots.cleanup import rollback_target
 from dwd.features.upgrade.slots.core.activation import ActivationRecord, ActivationStatus
@@ -14,7 +13,7 @@ from dwd.node.data_dir.paths import paths_of
 from dwd.runtime.processes import lock_holder
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listing:
     release_dir: ReleaseDirectory
     activation: ActivationRecord | None

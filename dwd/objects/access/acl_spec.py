@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.objects.access.acl import Acl, Canned, Grant, canned_acl, explicit_acl
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AclSpec:
     """A canned ACL, or explicit grants."""
 

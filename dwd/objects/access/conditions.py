@@ -12,9 +12,9 @@ from __future__ import annotations
 import operator
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.malformed import PolicyRule, malformed
@@ -34,7 +34,7 @@ class Values(Enum):
     ALL = "ForAllValues"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Condition:
     """`operator` without what stands before and after it; `key` in lower case; `given` as written."""
 

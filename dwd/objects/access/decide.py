@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from dwd.base.conflict_keys import CONFLICT_MARK, original_key
+from dwd.base.frozen import frozen
 from dwd.objects.access.acl import Acl, granted
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
@@ -56,7 +57,7 @@ class Decision:
         return f"{'allowed' if self.allowed else 'denied'}: {self.reason.value}{named}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketRules:
     """What a bucket says on access. `policy_is_public` as `dwd.objects.access.public` judges it."""
 
@@ -68,7 +69,7 @@ class BucketRules:
     block: PublicAccessBlock = NOTHING_BLOCKED
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectRules:
     """What an object or upload says on access."""
 
@@ -76,7 +77,7 @@ class ObjectRules:
     acl: Acl = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Request:
     """`found`: the object or upload that `key` names, for actions that look at one."""
 

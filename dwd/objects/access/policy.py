@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
 from dwd.objects.access.context import Context
@@ -11,7 +10,7 @@ from dwd.objects.access.principals import Named, Principal
 from dwd.objects.access.texts import Match
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Statement:
     label: str
     """Its Sid, or which one it is."""

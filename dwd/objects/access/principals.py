@@ -7,8 +7,8 @@ any account), `arn:aws:iam::NAME:root`, or just NAME. There are no roles and no 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.objects.access.malformed import PolicyRule, malformed
 
 EVERYONE = "*"
@@ -18,7 +18,7 @@ _ACCOUNT = re.compile(r"arn:aws[a-z-]*:iam::([^:/*]+):root")
 _SERVICE = re.compile(r"[a-z0-9.-]+")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Principal:
     """Who asks: a user, a service of the cluster (`service`), or nobody known."""
 
@@ -32,7 +32,7 @@ class Principal:
 ANONYMOUS = Principal()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Named:
     """Whom a statement names: everyone, or these; `others`: everyone but these."""
 

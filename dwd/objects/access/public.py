@@ -8,8 +8,7 @@ Source: AWS "Blocking public access to your Amazon S3 storage", 'The meaning of 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.objects.access.conditions import Condition, Values
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.values import read_network
@@ -36,7 +35,7 @@ _WIDEST = {4: 8, 6: 32}
 """Bits that the mask of a range must have, by version of the protocol."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PublicAccessBlock:
     block_public_acls: bool = False
     """No list that lets in everyone is stored."""

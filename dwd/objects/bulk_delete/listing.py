@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
@@ -21,7 +20,7 @@ PAGE = 1_000
 GLANCE_PAGES = 10
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     """Versions by key, newest first. If there are `more`, they lie behind `key` and `version`.
 
@@ -34,7 +33,7 @@ class Page:
     version: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SizeEstimate:
     """The totals of the first pages. They are complete if `whole` is set."""
 
@@ -44,7 +43,7 @@ class SizeEstimate:
     whole: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listing:
     meta: MetaClient
     clock: Clock

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 
 FORM = 1
@@ -29,7 +30,7 @@ _ATTRIBUTES = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ContentRules:
     """Left at its default a rule allows everything."""
 

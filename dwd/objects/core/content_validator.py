@@ -7,9 +7,9 @@ detected from the first bytes, and a document is checked once it is complete.
 from __future__ import annotations
 
 import zlib
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB, format_bytes
 from dwd.base.validation.fields import Refusal, refused
 from dwd.base.validation.json_read import read_json
@@ -30,7 +30,7 @@ ENCODINGS = ("", "identity", "gzip")
 """The content encodings that can be inspected."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ContentValidator:
     """The compiled content rules of one bucket."""
 

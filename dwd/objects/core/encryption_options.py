@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 
 ENCRYPTION_OPTIONS = "encryption-options"
 OPTIONS_VERSION = 19
 """From this active version on, buckets keep this document and objects keep `KmsOptions`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EncryptionOptions:
     key_id: str = ""
     """The ARN or alias by which the client named the default key."""

@@ -16,11 +16,11 @@ Source: RFC 8878; "Zstandard Seekable Format" 0.1.0 (zstd contrib/seekable_forma
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 
 import zstandard
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.runtime.files import Buffer
 
@@ -64,7 +64,7 @@ def compress(data: Buffer, level: int, *, length_max: int) -> list[bytes] | None
     return pieces
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Frames:
     """Where the frames of a stream lie: `starts` has one more than there are frames."""
 

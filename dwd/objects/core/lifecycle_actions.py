@@ -11,9 +11,9 @@ Source: AWS, "How Amazon S3 handles conflicts in lifecycle configurations", "Sup
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS, KIB
 from dwd.objects.core.lifecycle_rules import Move, Rule, Rules, SmallObjects, When
 
@@ -27,7 +27,7 @@ CHEAPER = ("STANDARD_IA", INTELLIGENT, "ONEZONE_IA", "GLACIER_IR", *ARCHIVES)
 """The target classes of transitions. Objects move only to later ones; all other classes come first."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Calendar:
     """The length of a day. A real day ends at midnight UTC; a shortened one, for drills, is not rounded."""
 
@@ -45,7 +45,7 @@ class Calendar:
 REAL_DAYS = Calendar()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionFacts:
     """What rules need to know of a version. `noncurrent_ms` is when it was superseded, or None for the latest."""
 
@@ -73,7 +73,7 @@ class Kind(IntEnum):
     """Adds a delete marker."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Due:
     """An action of a rule, and when it becomes due."""
 

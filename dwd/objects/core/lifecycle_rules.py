@@ -11,24 +11,25 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, dataclass, fields, is_dataclass
+from dataclasses import MISSING, fields, is_dataclass
 from enum import Enum
 from functools import lru_cache
 from typing import Any
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 
 LIFECYCLE = "lifecycle"
 """The kind of a bucket's document that holds its rules."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Tag:
     key: str
     value: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Filter:
     """Which objects a rule is for: those to whom all of this applies. `prefix` None: the rule names none."""
 
@@ -54,7 +55,7 @@ class Filter:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class When:
     """So many days after something, or at a time. Exactly one of them is given."""
 
@@ -62,7 +63,7 @@ class When:
     unix_ms: int | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Move:
     """A transition to another storage class. Of versions that are not current the `kept` newest stay as they are."""
 
@@ -71,7 +72,7 @@ class Move:
     kept: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """What is None or empty the rule does not ask for."""
 
@@ -102,7 +103,7 @@ class SmallObjects(Enum):
     STAY_BUT_FOR_ARCHIVES = "varies_by_storage_class"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rules:
     rules: tuple[Rule, ...]
     small_objects: SmallObjects = SmallObjects.MOVE

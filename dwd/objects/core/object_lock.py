@@ -7,9 +7,8 @@ enabled compliance 1 years
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_MS
 from dwd.base.versions import UNLOCKED, Lock, LockMode
@@ -18,7 +17,7 @@ _DAYS = {"days": 1, "years": 365}
 _MODES = {"governance": LockMode.GOVERNANCE, "compliance": LockMode.COMPLIANCE}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LockRule:
     """The default retention of new versions. There is none if `mode` is NONE."""
 

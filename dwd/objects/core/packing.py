@@ -9,11 +9,10 @@ Invariants: whatever the row says, bytes come out that were put in, or Corrupt i
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.base.units import KIB
 from dwd.objects.core import frames
@@ -66,13 +65,13 @@ def is_packed_type(content_type: str, content_encoding: str) -> bool:
     return kind.startswith(_PACKED_TYPES) and not kind.startswith(_LOOSE_TYPES)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Packed:
     data: Buffer
     packing: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Packer:
     """What is done to all blocks of one upload. `level` 0: not compressed; `cipher` None: not sealed."""
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import frozen
 
 
 @fast_dataclass
@@ -16,7 +15,7 @@ class ByteRange:
     end: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RangeRequest:
     """As HTTP asks: first-last, first-, or the last `suffix` bytes."""
 

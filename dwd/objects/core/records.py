@@ -17,12 +17,12 @@ bound; 5 TiB under one key stay 2^-51 below the birthday bound of its counter bl
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.runtime.files import Buffer
 
@@ -52,7 +52,7 @@ def unsealed_length(length: int) -> int:
     return plain
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecordSeal:
     """The key of what was written as one, and the facts of one block of it. `length` is of the bytes before sealing."""
 

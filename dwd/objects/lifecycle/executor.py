@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
@@ -35,7 +36,7 @@ _DONE = metrics.counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ActionExecutor:
     """Acts on one bucket in one shard, by the rules whose digest is `rules`."""
 

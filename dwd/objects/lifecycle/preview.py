@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
@@ -25,7 +25,7 @@ SCANNED_MAX = 1_000_000
 """Rows that one preview looks at."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PassStatus:
     """The progress of the pass over a bucket in one shard. `at` is None before the first pass."""
 
@@ -33,7 +33,7 @@ class PassStatus:
     at: Pass | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Plan:
     """A bucket's rules, and how far they are carried out."""
 
@@ -43,7 +43,7 @@ class Plan:
     standings: tuple[PassStatus, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlannedAction:
     """A future action on a version or an upload. `stays` means that a lock prevents it."""
 
@@ -55,7 +55,7 @@ class PlannedAction:
     stays: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Preview:
     """What the pass at `as_of_ms` does first. `more`: and more that was not looked at."""
 

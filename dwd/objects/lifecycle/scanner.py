@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_ms, stamp_of
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
@@ -24,19 +25,19 @@ JUDGED_A_PIECE = 2_000
 PAGE = 500
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueVersion:
     version: AgedVersion
     due: Due
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueUpload:
     upload: UploadRow
     due: Due
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     """The actions due in the scanned rows, and where the pass continues."""
 
@@ -46,7 +47,7 @@ class Page:
     behind: Pass
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scanner:
     """Scans one bucket with its lifecycle rules."""
 

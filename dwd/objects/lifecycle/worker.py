@@ -13,6 +13,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
@@ -46,7 +47,7 @@ _SCANNED = metrics.counter(
 _log = structlog.get_logger("dwd.lifecycle")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ruled:
     """A bucket with its rules, and their digest."""
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
 from dwd.base.limits import reserve_of
 from dwd.base.notifications import OUTBOX_VERSION
@@ -28,7 +28,7 @@ TOLERANCE = 0.25
 """A smaller change in free space is not worth an entry in the control group's log."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OutboxSpace:
     """The outboxes of a node's `shards` may together grow by `event_bytes`."""
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import hmac
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from http import HTTPStatus
 from typing import Protocol
 
 import aiohttp
 
 from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.frozen import frozen
 from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 
 SECONDS = 10.0
@@ -22,7 +23,7 @@ SIGNATURE = "X-Dwd-Signature-256"
 """`sha256=` and the HMAC of the body in hex."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Webhook:
     """Where to post to. `authority` (PEM) signed its certificate, where the system's do not do."""
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import TypeVar
 
 import aiohttp
 
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB
 from dwd.objects.s3client.core.address import ServerAddress
@@ -46,7 +46,7 @@ _REQUESTS = metrics.counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Answer:
     """A complete response. `headers` have lower-case names."""
 

@@ -7,9 +7,9 @@ cluster's object API, which is the twin in memory too where that API is.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
+from dwd.base.frozen import frozen
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
@@ -18,7 +18,7 @@ NO_HEADERS = ObjectHeaders()
 NO_CONDITION = Precondition()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteObject:
     """`etag` has no quotes. What stands below `modified_unix_ms` is left at its defaults in listings."""
 
@@ -32,7 +32,7 @@ class RemoteObject:
     """The MD5 of the bytes. Not so of objects made of parts, or encrypted with a key of their own."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Undeleted:
     """An object that the server did not delete, and why."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB
 from dwd.objects.ports import Objects
@@ -20,7 +20,7 @@ CALL_SECONDS = 20.0
 NAMES = frozenset({"remote", "there", "prefix", "here", "rate"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketPair:
     """`there` is the remote bucket and `here` the local one. `rate` is in bytes per second, or 0 for no limit."""
 

@@ -6,9 +6,9 @@ A location is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the ke
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -24,7 +24,7 @@ OBJECTS_AT_ONCE = 32
 """More than an import takes: no other server has to bear them, and small objects share their commits."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Location:
     bucket: str
     prefix: str
@@ -33,7 +33,7 @@ class Location:
         return f"{self.bucket}/{self.prefix}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopySpec:
     source: Location
     target: Location

@@ -8,11 +8,12 @@ or out of it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import DwError, InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, format_duration
@@ -45,7 +46,7 @@ _FLAGS = {"yes": True, "no": False}
 _log = structlog.get_logger("dwd.transfer")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MirrorSpec:
     """The arguments of a mirror. `outward` means from this cluster to the remote."""
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.view import ControlView
 from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status
 from dwd.objects.transfer.mirror_job import NAME, MirrorSpec, read_spec
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Mirror:
     """A live one."""
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from contextlib import aclosing
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 
+from dwd.base.frozen import frozen
 from dwd.base.units import format_bytes
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket
@@ -13,7 +14,7 @@ from dwd.objects.s3client.ports import RemoteBucket
 PLANNED_PAGES_MAX = 20
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Count:
     """The totals of the objects up to `after`. They are complete if `whole` is set."""
 

@@ -9,9 +9,10 @@ runner may have to go on behind it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
@@ -35,7 +36,7 @@ _OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused", "remo
 _OF_KEYS = frozenset({"remote.keys_expired", "remote.bad_keys"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Due:
     """An object to be copied, and what is in its place."""
 

@@ -10,8 +10,8 @@ Source: Mills, NTP (RFC 5905, 8: offset and delay of a round trip; 11.2.1: a maj
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
 
 OFF_MS = 500.0
@@ -20,7 +20,7 @@ RIGHT_MS = 250.0
 """Nearer than this it may again: the difference keeps a clock at the edge from going back and forth."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClockSkew:
     """The skew of the local clock. `distance_ms` is positive if it is ahead. It is `off` if no measurement error
     explains the distance, and `right` if it is so near, also to the others' median, that no error could hide a skew.

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.messages import Message, SnapshotOffer
 from dwd.raft.core.plausible import Refusal
 from dwd.raft.core.types import Entry, HardState, ProposalId, ReadId, Role, SnapshotMeta, WriteId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReadReady:
     """The read may be answered once `index` is applied here."""
 
@@ -19,13 +18,13 @@ class ReadReady:
     index: LogIndex
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReadRefused:
     read: ReadId
     error: DwError
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Accepted:
     """The proposal stands at `index` in this leader's log of `term`; it commits there or not at all."""
 
@@ -34,7 +33,7 @@ class Accepted:
     term: Term
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Refused:
     """The proposal is in no log. NotLeader, Busy, or Conflict (a configuration change is in flight)."""
 
@@ -42,7 +41,7 @@ class Refused:
     error: DwError
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Fetch:
     """`target` needs entries that left the core's cache: read them from the log and hand them to `Node.fetched`."""
 
@@ -52,7 +51,7 @@ class Fetch:
     bytes_max: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Dropped:
     """`count` messages of `source` (0: of several) were not looked at."""
 
@@ -61,7 +60,7 @@ class Dropped:
     count: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SoftState:
     """What people, routers and timers want to know of a replica; never persisted."""
 
@@ -70,7 +69,7 @@ class SoftState:
     term: Term
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Effects:
     """One step's worth of duties. This is the only place that states their order:
 

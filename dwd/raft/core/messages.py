@@ -5,8 +5,7 @@ Source: Ongaro & Ousterhout 2014, figure 2 (votes, appends); thesis 9.6 (pre-vot
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta
 
@@ -14,7 +13,7 @@ Report = tuple[tuple[ReplicaId, LogIndex], ...]
 """The learners that answer below a relay, each with the last index it has (`relay.py`)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VoteRequest:
     """`pre` asks whether a vote would be granted and changes nothing; its `term` is the term to be stood for."""
 
@@ -28,7 +27,7 @@ class VoteRequest:
     """The leader itself asked the candidate to stand (TimeoutNow): nobody need be loyal to it (thesis 4.2.3)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VoteReply:
     source: ReplicaId
     target: ReplicaId
@@ -39,7 +38,7 @@ class VoteReply:
     """The voter's log lost its tail and may lack what it acknowledged. `unverified_tail` says how its vote counts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Append:
     source: ReplicaId
     target: ReplicaId
@@ -52,7 +51,7 @@ class Append:
     """From a relay: the leader it speaks for. 0 from the leader itself."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AppendReply:
     """`match` is the last index known durable and equal. Refused: `hint_index`/`hint_term` name the follower's
     last entry at or before the conflict, so that a whole term is skipped at a time.
@@ -67,7 +66,7 @@ class AppendReply:
     hint_term: Term
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Heartbeat:
     """`commit` never exceeds what the target is known to match. `round` numbers leadership confirmations."""
 
@@ -86,7 +85,7 @@ class Heartbeat:
     """The answer is to say who answers below its sender."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HeartbeatReply:
     source: ReplicaId
     target: ReplicaId
@@ -99,7 +98,7 @@ class HeartbeatReply:
     below: Report = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReadRequest:
     """A follower or learner asks whoever feeds it for a read index; many local reads share one request."""
 
@@ -111,7 +110,7 @@ class ReadRequest:
     """The sender lost its log's tail: the answer is the leader's last index, and what it acknowledged is void."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReadReply:
     """`index` 0 with `refused`: the leader could not confirm; the reader asks again. `refused` with an index, to a
     doubtful reader only: not confirmed, but the reader's doubtful vote was among those the leader won with.
@@ -125,7 +124,7 @@ class ReadReply:
     refused: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotOffer:
     """The target is too far behind for the log; its shell is to fetch this snapshot from the sender's node."""
 
@@ -137,7 +136,7 @@ class SnapshotOffer:
     """As in `Append`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TimeoutNow:
     """The leader asks a caught-up voter to stand at once (thesis 3.10)."""
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeOptions:
     """How a replica behaves. All durations are in ticks; `tick_ms` says how long one is and only scales the 200 ms
     priority stagger.

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.types import Configuration, Role
 
@@ -20,7 +20,7 @@ class ProgressState(Enum):
     """The log no longer reaches back to it: nothing is sent until it has the snapshot."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PeerStatus:
     replica: ReplicaId
     state: ProgressState
@@ -36,7 +36,7 @@ class PeerStatus:
     """A relay feeds it, and what is known of it comes from reports (`relay.py`)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeStatus:
     group: GroupId
     replica: ReplicaId

@@ -5,10 +5,10 @@ Source: Ongaro & Ousterhout 2014, figure 2; Ongaro's thesis, chapter 4 (configur
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import NewType
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
 
 ProposalId = NewType("ProposalId", int)
@@ -27,7 +27,7 @@ class EntryKind(IntEnum):
     CONFIGURATION = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """One slot of the log. `stamp` is set by the leader: max(its clock, last stamp in the log + 1)."""
 
@@ -47,7 +47,7 @@ class MemberRole(IntEnum):
     """Votes and keeps the log, has no state machine: serves nothing, leads only to hand over (`witness.py`)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Member:
     """A replica on a node. The replica id is new each time a replica starts from nothing."""
 
@@ -57,7 +57,7 @@ class Member:
     priority: int = 1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Configuration:
     """Who is a member, in order of replica id. Takes effect when appended, as the thesis (4.1) has it.
 
@@ -102,7 +102,7 @@ class ChangeKind(IntEnum):
     """Give the replica `member.replica` the priority `member.priority`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConfigurationChange:
     """One step: voters before and after differ in one at most (thesis 4.1)."""
 
@@ -110,7 +110,7 @@ class ConfigurationChange:
     member: Member
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JointChange:
     """Any number of steps at once, in order. If more than one voter changes the group goes through a joint
     configuration, which it leaves by itself (thesis 4.3).
@@ -119,7 +119,7 @@ class JointChange:
     changes: tuple[ConfigurationChange, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HardState:
     """What must be durable before anything of this term leaves. `commit` may lag: it only speeds up restart."""
 
@@ -128,7 +128,7 @@ class HardState:
     commit: LogIndex
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SnapshotMeta:
     """The state up to and including `index`."""
 

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.raft.core.clocks import OFF_MS, ClockSkew, estimate_skew
 from dwd.raft.telemetry import CLOCK_OFF, CLOCK_OFFSET_SECONDS
@@ -42,7 +43,7 @@ JUMP_SECONDS = 5.0
 """So long the others are waited for before a jump of the clock is believed without them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClockStatus:
     """`offset_seconds` from the median, positive when this node is ahead; None while no quorum of clocks is known."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.host.clock_guard import ClockGuard
@@ -24,7 +24,7 @@ class Spawn(Protocol):
     def __call__(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HostContext:
     node: NodeId
     boot: int

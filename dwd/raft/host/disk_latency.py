@@ -8,9 +8,9 @@ is no better leader. A disk is healthy again only after `LOOKS_TO_SOUND` good ch
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from statistics import median
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 
 WINDOW_SECONDS = 10.0
@@ -28,7 +28,7 @@ PEERS_FLOOR_SECONDS = 0.1
 BETTER_FACTOR = 2.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DiskStatus:
     """`sync_seconds` is the 99th percentile latency of durable log writes, or None if there were too few."""
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -20,6 +19,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
 from dwd.raft.host.disk_latency import DiskLatency
@@ -36,7 +36,7 @@ from dwd.runtime.tasks import Tasks
 _log = structlog.get_logger("dwd.raft")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Broken:
     """A replica that stopped serving here. `last` is what it looked like then; None if it never ran."""
 

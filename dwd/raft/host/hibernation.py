@@ -31,6 +31,7 @@ from dataclasses import dataclass
 
 import structlog
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term, hex_id
 from dwd.raft.core.types import Configuration, Role
 from dwd.raft.host.replica import Replica
@@ -61,7 +62,7 @@ class _Asking:
     until: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Rest:
     """A resting group. `leader`: its leader's node, 0 where that is this one. `nodes`: that node; of a leader those of
     the other members, of which `away` were dead.

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, Term
 
 LeadershipCallback = Callable[[NodeId, Term, bool], None]
@@ -13,7 +13,7 @@ LeadershipCallback = Callable[[NodeId, Term, bool], None]
 NO_NODE = NodeId(0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Election:
     """This node became a group's leader. `former` led it before; NO_NODE where this node does not know who did."""
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import assert_never
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.base.units import MIB
 from dwd.raft.core.types import EMPTY_HARD_STATE, EMPTY_SNAPSHOT, ZERO_INDEX, ZERO_TERM, HardState, SnapshotMeta
@@ -21,7 +22,7 @@ from dwd.runtime.journal.frames import Frame
 SEGMENT_BYTES = 64 * MIB
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Compaction:
     """`group` is compacted to `position`."""
 
@@ -29,7 +30,7 @@ class Compaction:
     position: SnapshotMeta
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Removal:
     """`group` is gone."""
 
@@ -39,7 +40,7 @@ class Removal:
 Change = LogWrite | Compaction | Removal
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LogNote:
     """What one submission changes."""
 

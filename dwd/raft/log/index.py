@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.types import SnapshotMeta
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Run:
     """Entries that lie one after another in one segment, read at once."""
 

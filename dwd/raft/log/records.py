@@ -21,11 +21,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import IntEnum
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.units import KIB, MIB
@@ -64,7 +65,7 @@ class RecordKind(IntEnum):
     GROUP = 5
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupOpening:
     """One group at the beginning of a segment: what all earlier segments together say of it."""
 
@@ -78,7 +79,7 @@ class GroupOpening:
     witness: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EntryPlace:
     """Where an entry lies inside its frame's payload; `length` with its header."""
 

@@ -10,11 +10,11 @@ reason and restarts without a reboot trusts those bytes. Replace a device that f
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Rng
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.raft.log.bounds import LogSegments, parse_segment_name
 from dwd.raft.log.index import GroupIndex
@@ -29,7 +29,7 @@ IDENTITY_NAME = "journal-id"
 """The journal's id and its CRC32C, so that the log can be read even if every header is lost."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Opened:
     """A log ready to be written. `segments` are those that opened durably, oldest first."""
 

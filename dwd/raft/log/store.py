@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ import structlog
 
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.units import MIB
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Entry, SnapshotMeta
@@ -39,7 +39,7 @@ from dwd.runtime.mailbox import StartWorker, start_thread
 _log = structlog.get_logger("dwd.raft.log")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RaftLogOptions:
     """`budget_bytes` is what all segments together may take before groups are asked to compact."""
 

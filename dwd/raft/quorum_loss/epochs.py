@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 from typing import Any
@@ -24,6 +23,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, SafetyRefused, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, RecoveryOrder, decode_order, encode_order
 from dwd.runtime.files import Files
@@ -52,7 +52,7 @@ class EpochAction(Enum):
     REFUSE = "refuse"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Record:
     """What the file says."""
 

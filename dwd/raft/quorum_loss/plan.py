@@ -19,17 +19,18 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Any
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 
 EPOCH_CHANCE_BITS = 32
 """The low part of an epoch: two recoveries made apart from each other never pass for one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupMember:
     """A member of a group: its node, its replica id, and whether it votes."""
 
@@ -38,7 +39,7 @@ class GroupMember:
     votes: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReplicaReport:
     """One replica as its node finds it. `members` and `outgoing` are the configuration in force there."""
 
@@ -57,7 +58,7 @@ class ReplicaReport:
     outgoing: tuple[ReplicaId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeReport:
     node: NodeId
     epoch: int
@@ -66,7 +67,7 @@ class NodeReport:
     """Nodes whose messages came here a moment ago."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Survivor:
     """A replica of a lost group that is still there."""
 
@@ -80,7 +81,7 @@ class Survivor:
     unfit: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupPlan:
     """What becomes of one lost group. `chosen` 0: nobody can carry it on."""
 
@@ -97,7 +98,7 @@ class GroupPlan:
     """The voters that are gone, or in doubt, could have committed entries after `kept` that nobody else has."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecoveryPlan:
     """For one cluster, at one moment. `hash` names it: equal plans have equal hashes."""
 
@@ -218,7 +219,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
 # -- an order: a plan that is being carried out ---------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Installation:
     """`node` carries `group` on as the one voter `replica`, in `term`."""
 
@@ -228,7 +229,7 @@ class Installation:
     term: Term
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecoveryOrder:
     """The instructions that every survivor persists before any acts. They are enough for a node to continue alone."""
 

@@ -11,10 +11,10 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import InvariantViolation, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import KIB, MIB
 from dwd.runtime import portable
@@ -37,7 +37,7 @@ if (
     raise InvariantViolation("the hashes of a range must fit a message, and chunks and slices hold whole pages")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Extent:
     """Bytes [offset, offset + length) of a file; begins with a page, ends with one or with the file."""
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import ClassVar
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.control.replication.commands import Account
 from dwd.regions.membership.ports import Ask, Audience
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OfferedAccount:
     """An account, with the secret where it is that of an access key. The receiver seals it with its own keyring."""
 
@@ -18,14 +19,14 @@ class OfferedAccount:
     secret: str = field(default="", repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccountsDigest:
     """The digest of all accounts of a region."""
 
     digest: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OfferAccounts(Ask[AccountsDigest]):
     """Asks a region to merge accounts. Without any it asks for the digest alone."""
 
@@ -33,7 +34,7 @@ class OfferAccounts(Ask[AccountsDigest]):
     accounts: tuple[OfferedAccount, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccountsPage:
     """Accounts up to the position `until`."""
 
@@ -42,7 +43,7 @@ class AccountsPage:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskAccounts(Ask[AccountsPage]):
     """Asks a region for a page of its accounts, as `ListAccounts` does."""
 

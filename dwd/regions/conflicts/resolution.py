@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.conflict_keys import conflict_suffix
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.regions import FederationConfig
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
@@ -43,7 +44,7 @@ def usual_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
     return conflict_suffix(writer_of(record.loser, charter).name, record.loser.dot)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OpenConflict:
     """A conflict record as it was read, and who resolves it. Every method raises the errors of CloseConflict."""
 

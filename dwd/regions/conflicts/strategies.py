@@ -6,12 +6,12 @@ can never return; one by merge closes a record and opens none.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import assert_never
 
 from dwd.base.crdt.clock import region_of
 from dwd.base.crdt.register import Register
 from dwd.base.crdt.resolutions import origin_of
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.replication import Replication, Strategy
@@ -29,7 +29,7 @@ _CUSTOMER_KEY = "only its client has the key to it"
 _VERSIONED = "the bucket has kept versions since"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Plan:
     """What is kept, and from when on. With None the record stays open. `words` tell an operator."""
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 from dwd.base.failovers import Failover
+from dwd.base.frozen import frozen
 from dwd.base.regions import FederationConfig, Region
 from dwd.meta.client import MetaClient
 from dwd.regions.failover import isolation
@@ -36,7 +36,7 @@ _RTO = histogram(
 _log = structlog.get_logger("dwd.failover")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FailoverContext:
     """Each node has one. Every method raises as `ConfigPaxos.change` does."""
 

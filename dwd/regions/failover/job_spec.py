@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 
 from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.failovers import Failover, FailoverKind
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.units import counted, first_few, format_bytes
@@ -25,7 +26,7 @@ STAYS_BEHIND = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FailoverSpec:
     """The details of a plan."""
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.regions.failover.core.reports import Arrears, Outlook
 from dwd.regions.membership.ports import Ask, Audience
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Probe(Ask[Outlook]):
     """Asks a region for its own report, and for those it has of the regions that the asker does not reach."""
 
@@ -20,7 +20,7 @@ class Probe(Ask[Outlook]):
     """Unless 0, an answer renews the asker's lease. A region that knows of a later epoch of the asker gives none."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionStanding:
     """What the regions that were asked about lack of the one that answers."""
 
@@ -40,7 +40,7 @@ class RegionStanding:
         return not self.arrears.operations and not self.accounts_differ
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskStanding(Ask[RegionStanding]):
     """Has a region put the charter in force in all its shards, and then tell what the regions `towards` lack."""
 

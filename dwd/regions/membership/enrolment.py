@@ -6,11 +6,11 @@ authority before its first call, and that call is under mutual TLS too.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
@@ -27,7 +27,7 @@ from dwd.regions.membership.messages import Application, CharterNews
 from dwd.regions.membership.rpc.links import apply_with
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Enrolment:
     """Both ends of joining. Every step may be repeated."""
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import ClassVar
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.replication.commands import CharterRow
 from dwd.regions.membership.ports import Ask, Audience
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CharterNews:
     """The revision that a region has, with the charter where the asker's is older."""
 
@@ -17,7 +17,7 @@ class CharterNews:
     charter: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Greeting(Ask[CharterNews]):
     """Tells which revision the asker has. The region learns `charter`, if one comes along from a member."""
 
@@ -26,7 +26,7 @@ class Greeting(Ask[CharterNews]):
     charter: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ballot(Ask[CharterRow]):
     """Asks a region to learn `charter`, and to vote on its successor as `VoteOnCharter` does."""
 
@@ -36,7 +36,7 @@ class Ballot(Ask[CharterRow]):
     proposal: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Application:
     """What a cluster says of itself when it takes up an invitation. The answer is `CharterNews`."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
+from dwd.base.frozen import frozen
 from dwd.base.regions import Region
 
 AnswerT_co = TypeVar("AnswerT_co", covariant=True)
@@ -26,7 +26,7 @@ class Audience(IntEnum):
     """Also one that was removed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ask(Generic[AnswerT_co]):
     """A request to another region, which names the type of its answer. Carrying it out twice does no harm.
 

@@ -16,6 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers, region_of
 from dwd.base.crdt.merkle import FANOUT, LEAVES
 from dwd.base.errors import Corrupt, DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.base.regions import Region
 from dwd.meta.core.shard.replication import anti_entropy
@@ -55,7 +56,7 @@ class Cause(StrEnum):
 _CAUSES = {Delivery.ACKNOWLEDGED: Cause.MISSING, Delivery.UNDER_WAY: Cause.UNDER_WAY, Delivery.PARKED: Cause.REFUSED}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Difference:
     """`newer` is what one side lacks: this region if `lacked_here`."""
 
@@ -90,7 +91,7 @@ class BucketDiff:
             self.oldest = min(self.oldest or difference.newer.since, difference.newer.since)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Comparison:
     """Fills `found`. With `mend`, what is missing on either side becomes a debt of the other."""
 

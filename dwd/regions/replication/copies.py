@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import ClassVar
 
 from dwd.base.crdt.clock import covers
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region
 from dwd.base.units import DAY_MS
@@ -35,7 +35,7 @@ NOT_WHOLE = "geo.not_whole"
 BUCKET_GONE = "geo.bucket_gone"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Held:
     """The register in a slot, as far as a comparison needs it. Without one, `dot` is 0."""
 
@@ -67,7 +67,7 @@ class Held:
         return self.dated > one.dated and self.horizon > one.dot
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopiesAnswer:
     """One for each slot that was asked for, in that order."""
 
@@ -80,7 +80,7 @@ class CopiesAnswer:
         return zip(asked, self.held, strict=True)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskAboutCopies(Ask[CopiesAnswer]):
     """Asks what a region holds. Refused: Conflict geo.not_whole, geo.bucket_gone. With `leaving`, it is also refused
     while the region takes the asker for a holder.

@@ -10,11 +10,11 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
@@ -42,7 +42,7 @@ AGAIN_SECONDS = 3_600.0
 """The delay after a job that failed or was cancelled, and left copies behind."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UnknownCopies:
     """Marks a bucket with a copy of which no holder knew, until its copies are dropped.
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.meta.client import MetaClient
@@ -40,7 +41,7 @@ OUTLIVED_BUCKET = failed(
 """The sender's own refusal. The receiver cannot tell: its tombstones went with the bucket."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Doubt:
     """A version, and when its sender last had reason to believe that it exists."""
 
@@ -48,14 +49,14 @@ class Doubt:
     vouched: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DoubtsAnswer:
     """The slots that the region may have deleted and forgotten."""
 
     slots: tuple[Slot, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskAboutDoubts(Ask[DoubtsAnswer]):
     """Asks which of these versions a region would refuse as too old."""
 

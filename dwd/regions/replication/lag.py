@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
 from dwd.meta.client import MetaClient
@@ -16,7 +17,7 @@ from dwd.meta.core.shard.replication.rows import Backlog, Share
 from dwd.regions.replication import shard_config
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Lag:
     """Several backlogs as one. `seconds` is the age of the oldest change in them."""
 

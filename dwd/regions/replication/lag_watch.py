@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from functools import partial
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.rows import Backlog
@@ -56,7 +56,7 @@ _GAUGES: dict[Gauge, Callable[[Lag], float]] = {
 _STALENESS = gauge("dwd.geo.lag.staleness", "Time since this node last knew the lag", "s", needed_by=Audience.ON_CALL)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Scan:
     position: LogIndex
     control: int

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import ClassVar
 
 from dwd.base.crdt.register import Register
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.regions.membership.ports import Ask
@@ -17,7 +18,7 @@ OFFERED_MAX = 100
 REASON_CHARACTERS_MAX = 300
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Piece:
     """A block, or the inline bytes of a version. `length`, `crc32c`, `plain` and `packing` are as in the sender's
     `StoredBlock`; `wire_packing` says what was done to `data` for the way.
@@ -31,7 +32,7 @@ class Piece:
     packing: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Offered:
     """One version. The sealing of `content` holds the data key unwrapped, unless a customer's key wraps it."""
 
@@ -65,7 +66,7 @@ class Reception(IntEnum):
     """It will not take it until somebody acts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Acknowledgement:
     """The answer about one version. `offset` is the first byte that is wanted."""
 
@@ -78,14 +79,14 @@ TAKEN = Acknowledgement(reception=Reception.TAKEN)
 WANTED = Acknowledgement(reception=Reception.WANTED)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OfferAnswer:
     """One acknowledgement for each version, in their order."""
 
     acknowledgements: tuple[Acknowledgement, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Offer(Ask[OfferAnswer]):
     """Asks a region to merge versions into the bucket of that name and identity."""
 
@@ -95,7 +96,7 @@ class Offer(Ask[OfferAnswer]):
     versions: tuple[Offered, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OfferPiece(Ask[Acknowledgement]):
     """Asks a region to stage the next block of a large version, as `StageRemote` does."""
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import accumulate
 
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_of
 from dwd.base.regions import Region
 from dwd.meta.core.control.rows import BucketRow
@@ -67,7 +68,7 @@ _ERRORS = counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectReplicator:
     """`room` limits the bytes in flight to the region, and `throttle` their rate.
 

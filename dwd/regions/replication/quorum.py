@@ -14,13 +14,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.crdt.register import merge
 from dwd.base.errors import Conflict, DwError, InvariantViolation, OutcomeUnknown, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.regions import Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
@@ -45,14 +46,14 @@ VERSIONS_AT_ONCE = 8
 _SILENT = "no answer in time"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskKeyState(Ask[KeyStateAnswer]):
     """Asks a region what it has of a key."""
 
     query: GetKeyState
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskToCarry(Ask[Acknowledgement]):
     """Asks a region for one turn of `ObjectReplicator.carry` towards the region that asks."""
 

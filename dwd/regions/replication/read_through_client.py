@@ -11,11 +11,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from dwd.base.crdt.register import Register, merge
 from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, stamp_ms
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.regions import Federation, Region
@@ -63,7 +64,7 @@ _BORROWED = counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteVersion:
     """Implements `RemoteSource`. Each block has its own deadline; `deadline` is for the rest."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import ClassVar
 
 from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.regions import Region
 from dwd.meta.core.control.rows import BucketRow
@@ -24,7 +24,7 @@ from dwd.regions.replication.shard_config import require_holders
 from dwd.regions.replication.tree import owe
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LendVersion(Ask[Offered]):
     """Asks a region for the content of the write `dot`."""
 
@@ -34,7 +34,7 @@ class LendVersion(Ask[Offered]):
     dot: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LentBlock:
     """A block, and where it lies, as in `PlacedBlock`."""
 
@@ -44,7 +44,7 @@ class LentBlock:
     salt: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LendBlock(Ask[LentBlock]):
     """Asks a region for the block that holds byte `offset` of a version."""
 

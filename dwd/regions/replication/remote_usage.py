@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.rows import Usage
@@ -28,14 +29,14 @@ BUCKETS_MAX = 1_000
 COUNT_SECONDS = 2.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CensusAnswer:
     """Buckets that the region knows by another identity, or not at all, are left out."""
 
     buckets: tuple[Usage, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskCensus(Ask[CensusAnswer]):
     """Asks a region how much it holds of buckets, each with its identity at the same place."""
 

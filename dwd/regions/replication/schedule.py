@@ -9,10 +9,10 @@ Hours that pass midnight belong to the day on which they begin.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_rate
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Kind
@@ -28,7 +28,7 @@ _TIME = "(?:[01]?[0-9]|2[0-3]):[0-5][0-9]"
 _RULE = re.compile(rf"(?:({_SPAN}(?:,{_SPAN})*) )?(?:({_TIME})-({_TIME}|24:00) )?(?:unlimited|([0-9._]+ ?[a-z/]*))")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """Holds for `minutes` from the minute `begins` of each of the `days`, Monday being 0. A rate of 0 is no limit."""
 

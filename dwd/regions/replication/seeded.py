@@ -7,10 +7,11 @@ clients.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Region
 from dwd.base.replication import SEEDED
@@ -27,7 +28,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 2.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SeededAnswer:
     """`sent`: the asker has all changes up to `mark` but dead letters. `whole`: who answers is a seeded holder."""
 
@@ -36,7 +37,7 @@ class SeededAnswer:
     whole: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskSeeded(Ask[SeededAnswer]):
     """Asks whether a region has sent a bucket up to the `mark` of its first answer; 0 stands for all that it has."""
 

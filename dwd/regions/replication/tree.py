@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import ClassVar
 
 from dwd.base.clock import Clock
 from dwd.base.crdt.merkle import FANOUT, LEAVES
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, RegionId
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
@@ -33,7 +34,7 @@ from dwd.regions.replication.receiver import find_entries, unknown_bucket
 from dwd.regions.replication.shard_config import require_holders
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RootAnswer:
     """`branches` are left out where the roots are equal."""
 
@@ -41,7 +42,7 @@ class RootAnswer:
     branches: tuple[TreeNode, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompareRoot(Ask[RootAnswer]):
     """Tells the asker's root of a bucket, and asks for the other one."""
 
@@ -50,7 +51,7 @@ class CompareRoot(Ask[RootAnswer]):
     root: TreeNode
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TellLeaves(Ask[TreeAnswer]):
     """Asks for the leaves of some branches."""
 
@@ -59,7 +60,7 @@ class TellLeaves(Ask[TreeAnswer]):
     branches: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TellSightings(Ask[SightingsAnswer]):
     """Asks for a page of the entries in some leaves, as they stand with the asker."""
 
@@ -70,7 +71,7 @@ class TellSightings(Ask[SightingsAnswer]):
     after: Slot | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SendAgain(Ask[Acknowledgement]):
     """Asks a region to owe these slots to the asker."""
 

@@ -6,11 +6,12 @@ A region that does not answer is left out and named, so that a listing works dur
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import ClassVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
 from dwd.base.upload_ids import keeps_uploads, other_home
 from dwd.meta.client import MetaClient
@@ -24,7 +25,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 LIST_SECONDS = 2.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskUploads(Ask[UploadsAnswer]):
     """Asks for a page of the uploads that began in a region. Their data keys stay there."""
 

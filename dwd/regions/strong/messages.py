@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.meta.core.shard.strong.commands import CastVote, EnactDecree, GetVote, ListNews, ListVotes, NewsPage, VotesPage
 from dwd.meta.core.shard.strong.rows import KeyNews, KeyVote
 from dwd.regions.membership.ports import Ask
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VoterReply:
     """Whether the voter did as it was asked. `vote` is whole after a promise; else only `promised` is told."""
 
@@ -18,28 +19,28 @@ class VoterReply:
     vote: KeyVote = field(default_factory=KeyVote)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskVote(Ask[KeyVote]):
     """Asks what the voter has of a key, and changes nothing."""
 
     query: GetVote
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskToVote(Ask[VoterReply]):
     """Asks for a promise, or that a decree be accepted."""
 
     command: CastVote
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskToEnact(Ask[VoterReply]):
     """Tells of a decree that was chosen."""
 
     command: EnactDecree
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskNews(Ask[NewsPage]):
     """Asks for a page of news over all shards, after those are cleared that the asking region has `shown`."""
 
@@ -47,14 +48,14 @@ class AskNews(Ask[NewsPage]):
     shown: tuple[KeyNews, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PactReadiness:
     """What keeps the region from the next state of a pact, or from taking part in it. Empty: nothing."""
 
     obstacle: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskPactReadiness(Ask[PactReadiness]):
     """Has every shard of the region follow the charter. With `era`, then asks about that pact."""
 
@@ -62,7 +63,7 @@ class AskPactReadiness(Ask[PactReadiness]):
     era: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskMemory(Ask[PactReadiness]):
     """Asks what the region has yet to relearn. With `without`, an operator lets it do so without those voters."""
 
@@ -71,7 +72,7 @@ class AskMemory(Ask[PactReadiness]):
     without: tuple[RegionId, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskToRecount(Ask[VoterReply]):
     """Has a holder discard the answers that it is counting, since the asking voter may have forgotten its own."""
 
@@ -79,7 +80,7 @@ class AskToRecount(Ask[VoterReply]):
     era: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskVotes(Ask[VotesPage]):
     """Asks for a page of the voter's rows over all shards, whether or not it is sure of them."""
 

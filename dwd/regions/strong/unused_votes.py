@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.strong_buckets import Pact
 from dwd.meta.client import MetaClient
@@ -23,7 +24,7 @@ from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Counted:
     """The result of the last pass over the votes of a pact."""
 

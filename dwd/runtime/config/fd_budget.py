@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dwd.base.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FdBudget:
     """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
 

@@ -32,11 +32,12 @@ data_dir/      node.json           whose data this is, and its active version (d
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 
+from dwd.base.frozen import frozen
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+
+@frozen
 class Paths:
     """All of them, derived from the settings."""
 

@@ -13,6 +13,7 @@ from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.quantities import in_unit, parse_bytes, parse_rate
 from dwd.base.validation.names import LABEL, NAME
@@ -25,7 +26,7 @@ _HOST = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Address:
     """`host:port`; IPv6 hosts stand in brackets: "[::1]:7400"."""
 

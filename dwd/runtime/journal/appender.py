@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, NoSpace, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.runtime.files import File, Files
 from dwd.runtime.journal.frames import (
     BATCH_HEADER_BYTES,
@@ -25,7 +25,7 @@ from dwd.runtime.journal.frames import (
 from dwd.runtime.journal.segments import HEADER_BYTES, SegmentHeader, SegmentPolicy, encode_header
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Tail:
     """Where a journal goes on: `sequence` is the next batch's. `offset` 0: `segment` is yet to be made."""
 

@@ -22,10 +22,10 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.runtime.files import Buffer
 
@@ -46,7 +46,7 @@ if FRAME_BYTES_MAX + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES > BATCH_BYTES_MAX:
     raise InvariantViolation("a frame must fit a batch")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Frame:
     """One record. `kind`, `group` and `replica` mean what the user says; `pieces` are written one after another."""
 
@@ -56,7 +56,7 @@ class Frame:
     pieces: tuple[Buffer, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Position:
     """Where a frame's payload lies; bytes `offset` to `offset + length` of segment `segment`."""
 
@@ -66,7 +66,7 @@ class Position:
     crc32c: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FrameHeader:
     """A frame as its batch's head describes it; the payload may still prove damaged."""
 
@@ -76,7 +76,7 @@ class FrameHeader:
     position: Position
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BatchHead:
     """The verified head of a batch at `offset`; `end` is where the next one starts."""
 
@@ -133,7 +133,7 @@ def encode_batch(
     return buffers, positions, at + padding - offset
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BatchShape:
     """The fixed part of a batch's head, verified by its own checksum."""
 

@@ -12,11 +12,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Generator, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum
 from pathlib import Path
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.runtime.files import File, Files
 from dwd.runtime.journal.appender import FIRST_TAIL, Tail
 from dwd.runtime.journal.frames import FrameHeader
@@ -29,7 +30,7 @@ class DamageKind(Enum):
     TORN = "torn"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Damage:
     """A place where batches are missing. `frames` are those lost, None if that cannot be known; `sound` are frames of
     the same, corrupt, batch that still verify. Of a torn batch nothing counts: all its frames are lost.
@@ -43,7 +44,7 @@ class Damage:
     sound: tuple[tuple[FrameHeader, memoryview], ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SegmentBegun:
     """From here on batches are of this segment. `header` None: it did not verify (a Damage said so)."""
 
@@ -51,7 +52,7 @@ class SegmentBegun:
     header: SegmentHeader | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Segment:
     number: int
     path: Path

@@ -7,9 +7,9 @@ costs time proportional to the segment whatever the damaged bytes look like.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from dwd.base.checksum import crc32c
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.runtime.files import Buffer, File
 from dwd.runtime.journal.frames import (
@@ -27,7 +27,7 @@ WINDOW_BYTES = 4 * MIB
 """Read from the file at a time; a batch larger than this is read whole."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScannedBatch:
     """A batch that verifies; `payloads` are those of `head.frames`, views into what was read."""
 
@@ -35,7 +35,7 @@ class ScannedBatch:
     payloads: tuple[memoryview, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Gap:
     """Bytes from `offset` on that are no sound batch. `sequence` is that of the batch expected there.
 

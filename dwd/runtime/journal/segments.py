@@ -14,12 +14,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.runtime.files import Buffer
 from dwd.runtime.journal.frames import Frame
 
@@ -34,7 +34,7 @@ _CONTENT_AT = _FIXED.size + _CRC.size
 HEADER_CONTENT_BYTES_MAX = HEADER_BYTES - _CONTENT_AT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SegmentHeader:
     """Identity of one segment. `journal` is random, chosen once for all segments of one journal."""
 

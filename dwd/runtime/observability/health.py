@@ -11,14 +11,14 @@ what is already known: probes come every few seconds and must not wait for a pee
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 
 Check = Callable[[], str]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CheckResult:
     name: str
     reason: str
@@ -29,7 +29,7 @@ class CheckResult:
         return not self.reason
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HealthReport:
     """All checks of one probe, by name."""
 

@@ -27,6 +27,7 @@ from typing import Generic, NamedTuple, TypeVar
 import structlog
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 
 LABEL_SETS_MAX = 1_000
 READINGS_MAX = 5_000
@@ -79,7 +80,7 @@ class Audience(Enum):
     """Whoever changes or tunes dwd."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Declaration:
     """What a metric means. `unit` is in UCUM: "s", "By", "1" or "{thing}"."""
 

@@ -19,6 +19,7 @@ from typing import Any, Protocol
 import re2
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 NODE = "node"
 QUERIES_MAX = 512
@@ -94,7 +95,7 @@ class Matcher:
         return (_pattern(self.value).fullmatch(value) is not None) is (self.match is Match.PATTERN)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Query:
     """One question about one metric. Without `by`, the answer is one series. Raises InvalidArgument."""
 
@@ -120,7 +121,7 @@ class Query:
             _check_label(label)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Span:
     """The points in time that are asked for. The default is one point: now. Raises InvalidArgument."""
 
@@ -161,7 +162,7 @@ class Span:
 NOW = Span()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Series:
     """One value for each point of the span. None is a gap: nothing was recorded there, which is not the same as 0."""
 
@@ -173,7 +174,7 @@ class Series:
         return self.values[-1]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Answer:
     """What the nodes know. A series that would have only gaps is left out."""
 

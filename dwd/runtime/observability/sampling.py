@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
@@ -41,7 +41,7 @@ class Reason(Enum):
     SAMPLE = "sample"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Kept:
     """A trace on its way to the collector. `encoded` is what `Recording.encode` returns."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.calls import call
@@ -14,7 +15,7 @@ from dwd.pb.admin.v1 import operators_pb2_grpc
 ISSUE_SECONDS = 30.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OperatorGrant:
     """`certificate` and `authority` are PEM; `nodes` are entries of a cluster.json."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.api.admin.join_request import JoiningNode
 from dwd.base.errors import DwError, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.net.pki.tokens import JoinToken
 from dwd.net.rpc.calls import call
@@ -20,7 +21,7 @@ ROTATED = "if the authority was rotated since, make a new token: `dwctl node joi
 """The hint for nodes whose certificates were not signed by the token's authority."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinResult:
     """What the cluster answered. `certificate` and `authority` are PEM, `nodes` the gRPC addresses of the members."""
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 import structlog
@@ -19,6 +18,7 @@ from dwd.api.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
 from dwd.api.admin.recoveries import audit_gap, record_command, records
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, NodeId, ReplicaId, Term, group_kind, hex_id
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
@@ -51,7 +51,7 @@ PLACES_MAX = 64
 _log = structlog.get_logger("dwd.admin")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Answer:
     """What one node said of itself."""
 

@@ -7,7 +7,6 @@ together create a contradiction that would have been rejected from either alone.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import SETTINGS_CHECKS
@@ -17,6 +16,7 @@ from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
 from dwd.base.settings.declaration import BAD_VALUE, AnySetting, Values
@@ -34,7 +34,7 @@ from dwd.net.middleware.current import changed
 CHANGES_SHOWN = 5
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Plan:
     """A change that was validated against `version`."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from itertools import groupby
 
 from dwd.api.admin.context import AdminContext
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting
 from dwd.base.settings.keys import Scope
 from dwd.base.settings.proposal import Texts
@@ -15,7 +15,7 @@ from dwd.meta.core.control.rows import SettingRow
 from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingChangeRow
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Snapshot:
     """`rows` are by key, and `changes` the newest first."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
+from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.blocks.healing.core.needs import BlockNeeds, Cause
 
@@ -22,7 +22,7 @@ _REPAIRS = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockSnapshot:
     """A block as its row describes it. `devices` hold its fragments. `verdict` is None if no device has any, as in a
     remote tier, or if this node does not know the block's layout yet.

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.events.commands import EventRow
 
 RECOVER = "if a majority of a group's voters is gone for good: dwctl cluster recover plan"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Reason:
     """`next` is empty where nobody has to do anything."""
 
@@ -18,7 +17,7 @@ class Reason:
     next: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Explanation:
     """`what` the thing is, how it stands in a sentence, and what it waits for, if anything."""
 

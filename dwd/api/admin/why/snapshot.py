@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeSnapshot:
     """`state` is "up" if the node answered, else "down" or "unreachable". `silent_seconds` is the time since the last
     contact, or None if unknown. `full` says why the node is full, and is empty if it has space.
@@ -35,7 +34,7 @@ class NodeSnapshot:
     """What autopilot waits for before it removes the node; empty while it is up, or autopilot is off."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceSnapshot:
     id: str
     node: str
@@ -45,7 +44,7 @@ class DeviceSnapshot:
     full_seconds: float | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupSnapshot:
     """`leader` is a node name, or empty if no leader is known. `members` holds (node name, state) pairs."""
 
@@ -60,7 +59,7 @@ class GroupSnapshot:
         return f"group {self.group} ({group_kind(self.group)})"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeferredRepair:
     """A repair that failed and is tried again later."""
 
@@ -71,7 +70,7 @@ class DeferredRepair:
     again_seconds: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClusterSnapshot:
     """`degraded` counts the blocks that are not fully redundant, and is None if unknown."""
 

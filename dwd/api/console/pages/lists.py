@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import View
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 
 ROWS = 50
 """So many rows make a page of a table."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListPage:
     """One page of a list. `earlier` and `later` are the URLs of the adjacent pages, and are empty at the ends."""
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Page, Part, Section, Values, View
+from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
 DEVICES_MAX = 300
@@ -15,7 +16,7 @@ DEVICES_MAX = 300
 LEVELS = ("zone", "rack", "node", "device")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Loss:
     """What a loss would cost, in a few words. A greater `rank` is worse."""
 
@@ -24,7 +25,7 @@ class Loss:
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Domain:
     """A region, zone, rack, node or device. `report` is its FailureDomain."""
 

@@ -12,6 +12,7 @@ from enum import Enum
 
 from dwd.api.rest.core.routing import Template
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 Schema = Mapping[str, object]
 TEXT: Schema = {"type": "string"}
@@ -32,7 +33,7 @@ class Location(Enum):
     HEADER = "header"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Parameter:
     name: str
     place: Location
@@ -42,7 +43,7 @@ class Parameter:
     example: object = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Content:
     """A body, either way."""
 
@@ -64,7 +65,7 @@ class Answer:
     """What comes instead of `content` for another Accept."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Operation:
     """`name` is unique; `answers` are those that are no problem, by status; `roles` may ask for it, empty: anybody.
     `without_control`: also where this node's copy of control is too old to go by.

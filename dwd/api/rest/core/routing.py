@@ -16,11 +16,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Generic, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
+from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.encoding import decode
 
 _VARIABLE = re.compile(r"\{([a-z_]+)(=\*\*)?\}")
@@ -58,7 +58,7 @@ class Template:
         return None if found is None else {name: decode(value) for name, value in found.groupdict().items()}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Route(Generic[T]):
     method: str
     template: Template

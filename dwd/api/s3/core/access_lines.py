@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import UTC, datetime
 from urllib.parse import quote
 
@@ -12,6 +12,7 @@ from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation, sub_resource
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.signing import ALGORITHM
 from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
@@ -46,7 +47,7 @@ _IRREGULAR = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LogTarget:
     """Log objects are put into `bucket`, under names that begin with `prefix`."""
 
@@ -56,7 +57,7 @@ class LogTarget:
     """Whether names also hold the owner, the region, the logged bucket and the day of delivery."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Touched:
     """An object that a request read or deleted without naming it in its path. It gets a line of its own."""
 
@@ -67,7 +68,7 @@ class Touched:
     error: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Access:
     """What a line tells of a request."""
 

@@ -6,12 +6,12 @@ Source: AWS GetObjectAttributes.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.api.s3.core.documents import checksum_elements
 from dwd.api.s3.core.parameters import page_limit, whole_number
 from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.xml_write import document, element, rows
 from dwd.objects.values import Attributes
@@ -20,7 +20,7 @@ _WANTED = "x-amz-object-attributes"
 _NAMES = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AttributesQuery:
     wanted: frozenset[str]
     after: int

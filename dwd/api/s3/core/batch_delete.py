@@ -6,9 +6,9 @@ Source: AWS DeleteObjects (at most 1,000 keys a request).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from dwd.api.s3.core.conditions import parse_condition
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of, texts_of
 from dwd.objects.s3protocol.xml_write import document, element, rows
@@ -18,7 +18,7 @@ KEYS_MAX = 1_000
 DOCUMENT_BYTES_MAX = 4 * 1024 * 1024
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteItem:
     key: str
     etag: str = ""
@@ -28,13 +28,13 @@ class DeleteItem:
     """What else it must be, or the version must be at all."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Batch:
     items: tuple[DeleteItem, ...]
     quiet: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Outcome:
     """`code` is empty for what was deleted, or was not there; `marker` names the delete marker made or deleted."""
 

@@ -6,17 +6,17 @@ Source: AWS ListBuckets. The regions of buckets are told to those who ask for a 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from dwd.api.s3.core.documents import decode_token, encode_token, owner
 from dwd.api.s3.core.parameters import bucket_limit
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.xml_write import document, element, rows
 from dwd.objects.values import BucketInfo
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketsQuery:
     """`region` is told with each bucket; empty: it is not."""
 

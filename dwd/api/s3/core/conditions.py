@@ -9,10 +9,10 @@ Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.values import NO_CONDITION, ObjectInfo, Precondition, Sighting
@@ -27,7 +27,7 @@ class ReadResult(Enum):
     NOT_MODIFIED = "not modified"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReadConditions:
     """Of a GET or HEAD; instants in Unix seconds, as finely as HTTP knows them."""
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from functools import lru_cache
 from typing import Any
 
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work
 from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
@@ -24,7 +25,7 @@ MAX_AGE_SECONDS_MAX = 2**31 - 1
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CorsRule:
     """Origins and headers may have one "*" each, for any text."""
 

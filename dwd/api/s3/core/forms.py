@@ -10,12 +10,12 @@ Source: RFC 7578, RFC 2046 section 5.1.1; AWS "POST Object".
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from email.message import Message
 from email.utils import collapse_rfc2231_value
 from urllib.parse import quote
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.objects.s3protocol.xml_write import escape
 
@@ -29,7 +29,7 @@ FILENAME = "${filename}"
 _URL_FIELDS = ("redirect", "success_action_redirect", "x-amz-tagging")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Form:
     """What stands before the file. Names of fields are in lower case; of a repeated one the last counts."""
 

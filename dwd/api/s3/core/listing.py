@@ -6,11 +6,11 @@ Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is per
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 
 from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, owner
 from dwd.api.s3.core.parameters import page_limit, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element, restore_element
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.encoding import encode
@@ -18,7 +18,7 @@ from dwd.objects.s3protocol.xml_write import document, element, escape, rows
 from dwd.objects.values import ListPage, ListRequest, ObjectInfo
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListQuery:
     """A listing as asked for: `wanted` for the store, the rest to be repeated to the client."""
 

@@ -10,11 +10,11 @@ import binascii
 import hmac
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.api.s3.core.forms import FILENAME, Form
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unauthenticated
+from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.dates import parse_iso_date
 from dwd.objects.s3protocol.signing import ALGORITHM, signature, signing_key
 
@@ -23,7 +23,7 @@ EXEMPT = frozenset({"awsaccesskeyid", "file", "policy", "signature", "x-amz-sign
 CONDITIONS_MAX = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FormClaim:
     """Who says to have signed the policy. `date` and `region` are empty for version 2."""
 
@@ -33,7 +33,7 @@ class FormClaim:
     region: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SizeRange:
     """How long the file may be."""
 

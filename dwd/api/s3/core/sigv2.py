@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import base64
 import hmac
-from dataclasses import dataclass
 
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import SUB_RESOURCES
 from dwd.base.errors import Unauthenticated
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 
@@ -31,7 +31,7 @@ _SIGNED_PARAMETERS = SUB_RESOURCES | frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QueryClaim:
     """What a presigned URL of version 2 says of itself; not believed before `verify_query`."""
 

@@ -6,7 +6,6 @@ Source: AWS CompleteMultipartUpload, ListParts, ListMultipartUploads.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from dwd.api.s3.core.digest_headers import parse_kind
 from dwd.api.s3.core.documents import checksum_elements, checksum_tag, etag_element, owner
@@ -14,6 +13,7 @@ from dwd.api.s3.core.listing import name_writer, prefixes
 from dwd.api.s3.core.parameters import PART_NUMBER_MAX, page_limit, part_number, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work
 from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
@@ -131,7 +131,7 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
     return document("ListPartsResult", *content)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadsQuery:
     """A listing of uploads as asked for."""
 

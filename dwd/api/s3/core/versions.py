@@ -6,13 +6,13 @@ Source: AWS ListObjectVersions, PutBucketVersioning, GetBucketVersioning.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from dwd.api.s3.core.documents import etag_element, owner
 from dwd.api.s3.core.listing import name_writer, prefixes
 from dwd.api.s3.core.parameters import page_limit, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element, restore_element
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
@@ -60,7 +60,7 @@ def read_versioning(data: bytes) -> Work[Versioning]:
     raise malformed("Status must be Enabled or Suspended")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionsQuery:
     """A listing as asked for: `wanted` for the store, the rest to be repeated to the client."""
 

@@ -9,9 +9,9 @@ Invariant: roots leave no record out. Each begins right after the last record of
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from hashlib import sha256
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, Stamp
 from dwd.base.signatures import is_signed
 
@@ -22,7 +22,7 @@ ROOT_PREFIX = b"dwd audit root 1\n"
 _NUMBERS = struct.Struct(">QQQQ")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Root:
     cluster: ClusterId
     number: int

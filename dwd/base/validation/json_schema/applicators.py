@@ -6,8 +6,8 @@ Source: JSON Schema Core 2020-12, section 10.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.validator import Failure, Node, Part, Place, Validator
 from dwd.base.validation.json_schema.values import all_differ
@@ -99,7 +99,7 @@ def dependent_schema(name: str) -> Callable[[Sequence[Node]], Part]:
     return part
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Members:
     """Applies properties, patternProperties, additionalProperties and propertyNames to an object's members."""
 
@@ -125,7 +125,7 @@ class Members:
         return None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Items:
     """Applies prefixItems and items to an array's elements."""
 

@@ -6,8 +6,9 @@ offline catches up evenly, and a nearly empty one is read one fragment at a time
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.policy import Tier
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Real
@@ -25,7 +26,7 @@ HURRY_MAX = 20.0
 """A late pass runs at most this many times its usual rate, because finishing late is better than a burst."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pass:
     """One reading of everything a device holds. Times are Unix milliseconds, 0 for not yet. `segment` and `offset` say
     where it goes on, `found` how many fragments were bad; `order` names the job that asked for it.
@@ -48,7 +49,7 @@ class Pass:
         return self.began_ms > 0 and self.ended_ms == 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScrubState:
     """`current` is under way, or the last one when none is; `last` is the last finished."""
 

@@ -28,6 +28,7 @@ from typing import Any
 import apsw
 
 from dwd.base.errors import NoSpace, StorageFailed
+from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.runtime.sqlite_errors import short_of
@@ -87,7 +88,7 @@ class Place:
         return self.offset + self.head + self.length
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Checkpoint:
     """All batches of the volumes before this place are in the table. `sequence` is that of the batch at the place."""
 
@@ -96,7 +97,7 @@ class Checkpoint:
     sequence: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VolumeUse:
     """What lives in one volume. `end`: no fragment the index ever knew reaches further."""
 

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, FragmentKey, decode_head, decode_keys
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, Place
 from dwd.runtime.files import File, Files
@@ -34,7 +34,7 @@ _log = structlog.get_logger("dwd.blocks")
 Change = tuple[FragmentKey, Place | None]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Recovered:
     tail: Tail
     scanned_batches: int

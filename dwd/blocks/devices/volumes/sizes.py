@@ -11,9 +11,8 @@ written, would be most of it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.units import GIB, MIB
 from dwd.runtime.journal.frames import BATCH_HEADER_BYTES, FRAME_BYTES_MAX, FRAME_HEADER_BYTES
 from dwd.runtime.journal.segments import HEADER_BYTES
@@ -41,7 +40,7 @@ if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTE
     raise InvariantViolation("half of the smallest volume must hold the largest fragment")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sizes:
     """`clients`, `repair`: free bytes below which their writes are refused."""
 

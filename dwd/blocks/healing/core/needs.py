@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, IntEnum
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import apart, one_node
@@ -46,7 +47,7 @@ class Urgency(IntEnum):
     MOVE = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClusterState:
     """The cluster at one moment, as far as it decides what blocks need. `dead` includes devices unknown here."""
 
@@ -63,7 +64,7 @@ class ClusterState:
         return replace(self, dead=self.dead | self.spared) if self.spared else self
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockNeeds:
     """What a block needs. `cause` is None if nothing can or must be done now. `margin` is how many more domains may be
     lost, and is negative if the block is unreadable. With `advance`, the fragments already match the newest layout and
@@ -174,7 +175,7 @@ def needs_of(
 _ORDER = tuple(Cause)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Fragments:
     """The fragments of one block. `takers`: devices that take new ones."""
 

@@ -41,10 +41,10 @@ follow, copies at the end. Never a single copy: what nobody promised to lose is 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, Criticality, Goal, Policy, Tier, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.domains import Domains, Survived, keeps, spread, survived
@@ -94,7 +94,7 @@ WIDE = frozenset({"rs-10-2", "rs-16-4"})
 ZONES_MATTER = frozenset({Tier.ENTERPRISE, Tier.HIGH_STAKES, Tier.HYPERSCALE})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Choice:
     """`survives` is what a block survives on the domains it was chosen for, which need not be all that the profile
     could; `shortfall` says what is missing for that, empty when nothing is. `meanwhile`: what is written until then in

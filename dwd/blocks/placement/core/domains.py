@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable
-from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.policy import Goal
 from dwd.base.units import counted
 
 DEVICES_MAX = 65_535
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Domains:
     """`zones[z][n]`: devices of node n of zone z, each at least 1. A cluster without zones has one.
 
@@ -43,7 +43,7 @@ class Domains:
         return " on ".join(parts[:2]) + "".join(f" in {part}" for part in parts[2:])
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Spread:
     """Fragments of a block on each zone, node and device that has any, most first."""
 
@@ -52,7 +52,7 @@ class Spread:
     devices: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Survived:
     """How many devices, nodes, zones may go at once, whichever they are."""
 

@@ -26,10 +26,11 @@ import zlib
 from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from sys import byteorder
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.units import KIB
@@ -54,7 +55,7 @@ _BYTE_INDEXES = 256
 _CRC = struct.Struct(">I")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LayoutDevice:
     """A device as placement sees it. `weight` is any positive number proportional to what it should hold (GiB)."""
 
@@ -65,7 +66,7 @@ class LayoutDevice:
     rack: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Layout:
     """`slots[p * width + i]` is the index in `devices` of the device that holds fragment i of partition p."""
 

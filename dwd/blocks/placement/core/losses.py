@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Protocol, assert_never
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal
 from dwd.blocks.placement.core.layout import Layout
@@ -30,7 +30,7 @@ class Located(Protocol):
     def rack(self) -> str: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FragmentLosses:
     """Counts the fragments of one block that are out of reach, in the partition where they are most.
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from statistics import median
 
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, DeviceId, NodeId, hex_id
 from dwd.blocks.placement.core.layout import LayoutDevice
 
@@ -15,7 +16,7 @@ DEVICES_ADDED_MAX = 65_535
 WEIGHT_MAX = (1 << 32) - 1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AddedNode:
     """A node that is not there. `weight` of each device; 0: the median of those that are there."""
 
@@ -30,7 +31,7 @@ class AddedNode:
         return NodeId(_imagined("node", self.name))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WhatIf:
     added: tuple[AddedNode, ...] = ()
     removed_nodes: frozenset[NodeId] = frozenset()

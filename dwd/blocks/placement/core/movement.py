@@ -17,9 +17,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import cached_property
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal
 from dwd.blocks.placement.core.layout import Layout
@@ -27,7 +27,7 @@ from dwd.blocks.placement.core.losses import domains_by_device
 from dwd.blocks.placement.core.profiles import Profile
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Load:
     """Plain bytes stored under a profile."""
 
@@ -35,7 +35,7 @@ class Load:
     data_bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Losses:
     """How many whole domains of each level may be lost at once."""
 
@@ -57,7 +57,7 @@ class Losses:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Survival:
     """All but `after` are None for a first layout. `at_worst`: should devices stop taking data while it moves."""
 
@@ -68,7 +68,7 @@ class Survival:
     after: Losses
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceMovement:
     """Slots are places of fragments (over the widest profile with data, or asked for); bytes as they lie on disk."""
 

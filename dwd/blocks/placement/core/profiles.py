@@ -11,11 +11,11 @@ A block that lies in a depot has that depot's scheme, and no fragments: nothing 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.limits import SMALL_BLOCK_BYTES
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 
@@ -45,7 +45,7 @@ class Kind(Enum):
     """On another S3 server: no fragments. Only schemes are of this kind, never what a bucket asks for."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Profile:
     """`data` fragments are plain slices of the block and rebuild it alone; any `data` of all fragments rebuild it too.
 

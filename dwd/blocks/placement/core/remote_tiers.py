@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import hashlib
 import re
-from dataclasses import dataclass
 
 from dwd.base.blocks import DEPOT_MARK
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 SCHEME = re.compile(DEPOT_MARK + "[0-9a-f]{16}")
 PREFIX_CHARACTERS_MAX = 128
 _TEXT = re.compile(r"([a-zA-Z0-9][a-zA-Z0-9._-]{0,62})/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:/([!-.0-~][!-~]*))?")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteTier:
     """The location of a remote tier. `prefix` has no trailing slash."""
 

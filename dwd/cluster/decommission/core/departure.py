@@ -9,8 +9,9 @@ but what could never come to an end: members that an operator pinned to the node
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.placement.core import risk
@@ -28,7 +29,7 @@ LISTED_MAX = 12
 """Groups and devices named one by one; the rest is counted."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Arrival:
     """What a device that stays is to take. `free`: what it may take now, None when nobody tells."""
 
@@ -42,7 +43,7 @@ class Arrival:
         return self.free is None or self.takes <= self.free
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Departure:
     """`lines`: what is agreed to, stable from one look to the next; `estimates` change with clients' writes.
     `refusals` and `shortages` (of room, in numbers that change) may be overridden, `blockers` may not.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.layout import Layout
@@ -21,7 +22,7 @@ def group_name(group: GroupId) -> str:
     return "control" if group == CONTROL_GROUP else f"group {group}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupFacts:
     """`working`: members whose replica answers and is sound, as leader and nodes see it. `leader`: 0 for none."""
 
@@ -40,7 +41,7 @@ class GroupFacts:
         return frozenset(member.node for member in self.configuration.voters())
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Space:
     """Of a device, in bytes. `free` is what may still be written: the reserve is taken off."""
 
@@ -48,7 +49,7 @@ class Space:
     total: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Facts:
     """`spaces` lacks devices whose nodes did not answer; `held_*`: what rows place on the devices of the node in
     question.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import first_few
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts
@@ -13,7 +14,7 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.membership import LOSSES_DEFAULT, pin_of, wanted
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupChange:
     """A group in which the node is a member. `survived_*`: voters that may be lost from those that work; negative
     where they are no quorum.

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
@@ -12,7 +11,7 @@ from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
 NODE_SECONDS = 5.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Held:
     """Authorities by name: the one that signed the node's certificate, and those the node trusts."""
 

@@ -13,8 +13,8 @@ Nodes that were failed over before count as off, whether they are or not: they w
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.base.units import counted, first_few, format_bytes
@@ -31,7 +31,7 @@ from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.lookup import node_name
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Preflight:
     """`proofs` stay the same from one look to the next, and `estimates` change with traffic.
 

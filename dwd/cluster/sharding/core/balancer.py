@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import pairwise, zip_longest
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.units import counted, format_duration
 from dwd.cluster.sharding.core.budget import ChangeBudget, daily_budget
@@ -40,7 +40,7 @@ has worked on it, while the load of that work fades."""
 _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Situation:
     """The cluster in one window. `shards` are in the order of keys; `job` names a live job of shards."""
 

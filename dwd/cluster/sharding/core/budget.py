@@ -5,15 +5,14 @@ Times are compared by absolute difference, so a leader whose clock was days ahea
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_MS
 
 KEYS_ALWAYS_ALLOWED = 1_000_000
 """A share of a small cluster's keys would forbid changes that cost next to nothing (ADR 0075)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Spending:
     """The keys that were moved in one hour, and when the last of them were."""
 
@@ -21,7 +20,7 @@ class Spending:
     keys: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChangeBudget:
     """`changed_unix_ms` is the time of the last change after which the minimum gap is kept."""
 

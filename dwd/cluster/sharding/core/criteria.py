@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
+
+from dwd.base.frozen import frozen
 
 MERGED_OBJECTS_MAX = 100_000
 """Requests wait while two shards are joined, so only small ones are."""
@@ -20,7 +21,7 @@ class Mode(StrEnum):
     """It stands for one of the others, by the number of nodes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Criteria:
     """`split_at` and `merge_below` are multiples of the thresholds. The wide band between them is the hysteresis."""
 

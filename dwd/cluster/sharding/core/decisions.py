@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 
 
@@ -34,7 +35,7 @@ class Hold(StrEnum):
     REFUSED = "refused"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Decision:
     """The action is taken, as a job with these arguments, unless it is `held`. It moves about `keys` keys."""
 
@@ -63,7 +64,7 @@ class Decision:
         return replace(self, considered=(*self.considered, *warnings), held=held)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DecisionRow:
     """A decision as control keeps it. `job` is the name of the job that it started."""
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.cluster.sharding.core.keys import KeyLoad
 from dwd.meta.core.control.rows import ShardRange
@@ -13,7 +13,7 @@ from dwd.meta.core.shard.ranges import LAST
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Load:
     """Each figure is for one second. `processor` is in seconds too, so 1.0 is one core."""
 
@@ -38,7 +38,7 @@ class Load:
 NO_LOAD = Load()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Leadership:
     """What only a leader reports."""
 
@@ -48,7 +48,7 @@ class Leadership:
     bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     """One replica's word. It counts the reads that it answered, and writes only if it leads."""
 
@@ -59,7 +59,7 @@ class Report:
     keys: KeyLoad | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardFacts:
     """A shard as a whole. Where no leader has answered, `leader` is 0 and members, size and writes are unknown."""
 

@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from statistics import median
+
+from dwd.base.frozen import frozen
 
 HORIZON = 10
 """A forecast looks so many windows ahead, and is checked so many windows later."""
@@ -31,7 +33,7 @@ BASE_GAIN, DAILY_GAIN, WEEKLY_GAIN = 0.002, 0.15, 0.25
 SEASONAL_RISE_MIN = 1.1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Seasons:
     """What is worth keeping when control changes leaders. Its size is fixed; the figures are logarithms."""
 
@@ -72,7 +74,7 @@ class Seasons:
         return replace(self, base=None)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Check:
     """A forecast beside what came."""
 

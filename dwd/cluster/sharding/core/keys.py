@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 from dwd.meta.core.load_sketch import HOT_KEYS, LoadSketch
 from dwd.meta.core.shard.ranges import LAST
 
@@ -25,7 +25,7 @@ Sample = tuple[tuple[bytes, float], ...]
 """Keys, each with the operations a second that it stands for."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HotKey:
     """The key had between `operations - error` and `operations` operations a second."""
 
@@ -34,7 +34,7 @@ class HotKey:
     error: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyLoad:
     """The keys of the last one to two windows. `earlier` is the sample of the window before them."""
 
@@ -57,7 +57,7 @@ class Spread(StrEnum):
     """It wanders along the keys, as writes with rising names do. Each split would leave it all on one side."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Median:
     """`key` would be the first of the right half; it is empty where no key divides the load."""
 

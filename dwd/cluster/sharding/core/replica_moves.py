@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, stamp_ms
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.meta.core.absences import AbsenceKind, absences
@@ -30,7 +31,7 @@ TRIES_MAX = 32
 """These two bound the search in a large cluster."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Holding:
     """What one node carries. A replica applies all writes of its shard and answers its share of the reads."""
 
@@ -39,7 +40,7 @@ class Holding:
     operations: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Move:
     """`fills`: it evens out the numbers of replicas. Any other move relieves a busy node."""
 

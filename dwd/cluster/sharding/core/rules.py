@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.policy import Tier
 from dwd.base.settings.declaration import AnySetting, Setting
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Real, Size, Whole
@@ -100,7 +100,7 @@ _WORDS: tuple[Callable[[float], str], ...] = (
 _LOAD, _SIZE = range(3), range(3, 5)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pressure:
     """The measure that stands nearest to its limit, or furthest past it. `share` is 1.0 at the limit."""
 
@@ -112,7 +112,7 @@ class Pressure:
         return f"{_WORDS[self.measure](self.figure)}, {self.share:.0%} of the limit"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rules:
     """What holds now. A *limit* is a threshold times the mode's `split_at`."""
 

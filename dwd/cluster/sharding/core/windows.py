@@ -6,8 +6,9 @@ window that is still running counts as far as it has come.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.keys import KeyLoad, key_load, summed
 from dwd.meta.core.load_sketch import LoadSketch, Traffic
@@ -18,7 +19,7 @@ SECONDS_MIN = 1.0
 """A few requests in a replica's first milliseconds are no rate."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Window:
     traffic: Traffic = field(default_factory=Traffic)
     seconds: float = 0.0

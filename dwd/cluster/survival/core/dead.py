@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name, stamp_ms
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import SWITCH, Duration
@@ -38,7 +38,7 @@ GRACE = Setting(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeadNode:
     """`waits_for` says why the node is not removed now; it is empty where nothing speaks against it."""
 

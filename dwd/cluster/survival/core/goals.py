@@ -10,9 +10,10 @@ Data and metadata both count: an object is of no use without the quorum of its s
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.units import counted
@@ -29,7 +30,7 @@ class GoalState(StrEnum):
     NOT_KEPT = "not kept"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketGoal:
     """A bucket whose policy has a survival goal. `shards` store its keys."""
 
@@ -39,7 +40,7 @@ class BucketGoal:
     stock: BlockCounts = field(default_factory=BlockCounts)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GoalStatus:
     state: GoalState
     reason: str

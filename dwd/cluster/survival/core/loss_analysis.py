@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Goal
 from dwd.blocks.placement.core.layout import Layout
@@ -25,7 +26,7 @@ from dwd.meta.core.control.rows import Liveness
 from dwd.raft.core.types import MemberRole
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Cost:
     """What would be left after a loss.
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import counted
 from dwd.blocks.placement.core.layout import Layout
@@ -17,7 +18,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.shard.queries import Holding
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockCounts:
     """Counts stored blocks by scheme.
 
@@ -41,7 +42,7 @@ class BlockCounts:
         return found
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SurvivalSnapshot:
     """`layout` is the newest, and `in_use` are those that blocks lie by. `spaces` lacks the devices of silent nodes."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import TypeVar
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import natural
@@ -21,7 +21,7 @@ UP, DEGRADED, UNREACHABLE, DOWN = "up", "degraded", "unreachable", "down"
 _GONE = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Branch:
     """One domain. Its bytes are those of the devices that told theirs; the reserve counts as used."""
 

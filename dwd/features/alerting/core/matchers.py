@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 MATCHERS_MAX = 16
 _FORM = re.compile(r"([a-zA-Z_][a-zA-Z0-9_]{0,63})(=~|!~|!=|=)([^\x00-\x1f\x7f]{0,256})")
@@ -14,7 +14,7 @@ _REGULAR = re.compile(r"\.[*+]|\||^\^|\$$")
 """What people write after "=~" who know it from Prometheus, or from `dwctl metrics`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Matcher:
     """Compares one label. With "=~" and "!~" a * in `value` stands for any text. A missing label is empty."""
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import IntEnum
 from string import Formatter
 
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import Condition
 from dwd.runtime.observability.query import Labels
 
@@ -25,7 +26,7 @@ class Severity(IntEnum):
         return self.name.title()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Inhibition:
     """Mutes the alerts of `rule` that have the same values in the labels `equal` as the alert that fires."""
 
@@ -33,7 +34,7 @@ class Inhibition:
     equal: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """One row of the table. `summary` and `command` name labels in braces: "dwctl why {node}".
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import ConditionResult, ConditionState, Instance
 from dwd.features.alerting.core.rule import Rule
 from dwd.runtime.observability.query import Labels
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RuleResult:
     rule: Rule
     findings: ConditionResult

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.features.alerting.channels.core.notification import Notification
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core import outbox, policies
@@ -22,7 +22,7 @@ from dwd.features.alerting.engine.store import EngineStore
 _URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AlertSnapshot:
     """The alerts at one moment. If `stale`, the control group's leader did not answer, and they were read locally."""
 
@@ -50,7 +50,7 @@ class AlertSnapshot:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AlertService:
     """Each node has one. Its calls raise whatever `EngineStore` raises."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 
 from dwd.api.admin.operators import alarm_of_operator
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.features.alerting.signals import gauges
 from dwd.features.alerting.signals.gauges import Values
@@ -51,7 +51,7 @@ def of_upgrade(status: UpgradeStatus, now_ms: int) -> Values:
     yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (status.since_unix_ms or now_ms)) / 1000, {}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedStalls:
     since: dict[str, int]
     """Unix milliseconds, by job and by the progress at which it stands."""

@@ -12,7 +12,7 @@ A restart undoes step 3 after all replicas were lost. The node then appends its 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
 from dwd.base.formats.audit.events import AuditEvent, encode_event
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
@@ -38,7 +39,7 @@ KEY_KIND = "trail-key"
 NAME = "current"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BootstrapState:
     node: int
     at_ms: int

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, GroupId
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.bootstrap import Bootstrapper
@@ -19,7 +18,7 @@ from dwd.meta.client import MetaClient
 WRONG_ACTION = "audit:ReplicaWrong"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AuditContext:
     """The audit log components of one node. The `Bootstrapper` and the `RootSigner` are workers."""
 

@@ -10,13 +10,14 @@ control's quorum after it has seen the root, and `last_root` is read from the tr
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.roots import Root
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.recording.bootstrap import KEY_KIND, NAME, BootstrapState
 from dwd.features.audit.recording.core.queries import FormerKey
@@ -33,7 +34,7 @@ _TAG_MESSAGE = b"dwd audit vault 1\n"
 """The first key's signature of this is the secret of the vault's tags. It is kept behind each later key."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SigningKey:
     private: Ed25519PrivateKey
     public: bytes

@@ -11,10 +11,11 @@ from __future__ import annotations
 import hmac
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict
+from dwd.base.frozen import frozen
 from dwd.base.units import years_seconds
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.features.audit.recording.ports import AuditReader
@@ -41,7 +42,7 @@ _NAME = "state"
 _TAG_DIGITS = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Branch:
     """After a recovery, the records from `first` on are archived in a folder whose name contains `name`."""
 
@@ -49,7 +50,7 @@ class Branch:
     first: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ArchiveState:
     bucket: str = ""
     """The name is drawn at random, so that no user can take it first."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from hashlib import sha256
 
@@ -15,6 +15,7 @@ from dwd.base.formats.audit.cef import cef_line
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import CLOSING_PREFIX
+from dwd.base.frozen import frozen
 from dwd.base.units import format_instant
 from dwd.base.work import collect
 from dwd.features.audit.recording.core.queries import MATCHED, Head, Query
@@ -32,7 +33,7 @@ class Form(StrEnum):
     CEF = "cef"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Piece:
     """The next bytes of an export, which has passed `done` of `total` sequence numbers. 0 means no progress update."""
 

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import starmap
 
 from dwd.base.errors import Corrupt
 from dwd.base.formats.audit.events import split_event
 from dwd.base.formats.audit.records import Record, decode_record
 from dwd.base.formats.audit.verifier import Broken, Fault, Verifier
+from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_MS, KIB, MIB
 from dwd.base.work import Work, collect
 from dwd.features.audit.recording.core.queries import Query
@@ -38,7 +39,7 @@ PIECE_RECORDS = 250
 """So much is worked on in one turn of the event loop."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Segment:
     first: int
     last: int
@@ -50,7 +51,7 @@ class Segment:
         return self.latest_ms >= query.since_ms and not 0 < query.until_ms <= self.earliest_ms
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Folder:
     """The trail's records from `first` to `last` lie below this prefix. Any others there were lost in a recovery."""
 

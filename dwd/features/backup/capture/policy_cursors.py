@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 import structlog
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
 from dwd.features.backup.capture.holds import Hold, hold_origin
 from dwd.features.backup.catalogue.entries import Gap, Policy, Run, gaps
@@ -28,7 +29,7 @@ ALL_SHARDS = 0
 """The number of that stream. In an archive of release 1.1, each shard has a stream under its own number."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Source:
     """The scope and destination of a backup. A hold is valid only while these stay the same."""
 
@@ -39,7 +40,7 @@ class Source:
     """The number of quorum recoveries that no longer raise an alarm. Release 1.1 does not record it."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Loss:
     """Names some versions whose bytes the repository lacks. `since` is when the oldest of them was written."""
 
@@ -58,7 +59,7 @@ def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
     return Loss(since=min(one.content.modified for one in found), names=names)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PolicyCursor:
     """The progress of one policy. It exists from before the first hold until the last one is released."""
 

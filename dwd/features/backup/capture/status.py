@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from weakref import WeakSet
 
 from dwd.base.errors import Conflict, DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import format_duration
@@ -38,7 +39,7 @@ UNSCHEDULED_MS_MAX = 7 * 86_400_000
 JOBS_LOOKED_AT = 100
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Status:
     """`rpo_seconds` is the age of the oldest change that the repository lacks: 0 if there is none, None before the
     first backup. `job` is the newest run, however it went.

@@ -5,9 +5,10 @@ The scan is not atomic. Every change made during the scan is in the changelog, w
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import MIB
@@ -33,7 +34,7 @@ CHANGES_BYTES = 1 * MIB
 NEVER = Stamp(0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Cursor:
     """The progress of a run. `tree` contains all the work that the other fields mark as done."""
 

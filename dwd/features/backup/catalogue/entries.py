@@ -6,10 +6,11 @@ The repository itself says what can be restored. These records say what the clus
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp
 from dwd.base.units import GIB
 from dwd.features.backup.context import DrContext
@@ -23,7 +24,7 @@ PRUNE_KIND = "backup.prune"
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Repo:
     """A repository that the cluster knows. The secret of the record opens it."""
 
@@ -33,7 +34,7 @@ class Repo:
     added_by: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Policy:
     """Says what is backed up, where to, and for how long. Its schedule is the one named "backup/POLICY"."""
 
@@ -50,7 +51,7 @@ class Policy:
     """A change that stays unsaved for longer is an alarm."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Run:
     """A backup whose manifest was written. `backup` and `digest` are the manifest's number and hash."""
 
@@ -64,7 +65,7 @@ class Run:
     added_bytes: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Gap:
     """A time to which a continuous policy cannot restore. It ends with the policy's next backup."""
 
@@ -73,7 +74,7 @@ class Gap:
     reason: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TargetLock:
     """Says that the target has confirmed the legal hold on all files of a backup."""
 
@@ -92,7 +93,7 @@ class Outcome(StrEnum):
     TIMED_OUT = "TIMED_OUT"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VerifyResult:
     """The result of the last verification at one depth. Each of `findings` names one problem."""
 

@@ -18,6 +18,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
 from dwd.base.errors import Busy, DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends
@@ -35,7 +36,7 @@ ARCHIVES_MAX = 64
 PENDING_MAX = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Withdrawal:
     """The numbers of backups to remove and of those that lose their archive, and packs that may be deleted any time."""
 
@@ -44,7 +45,7 @@ class Withdrawal:
     packs: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PendingSegment:
     """A segment that may still be written, at any time. `files` are its packs, or one file that lists them."""
 
@@ -53,7 +54,7 @@ class PendingSegment:
     files: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RepoLock:
     """The claims on a repository. Those of ended jobs are ignored. `visitors` are leases that expire at a Unix ms."""
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content
 
@@ -14,7 +15,7 @@ UNSAVED_NAMES_MAX = 3
 """A message names so many versions whose bytes were not saved. The log names all."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scope:
     """The whole cluster, one bucket, or the keys of a bucket that begin with a prefix."""
 
@@ -37,7 +38,7 @@ class VersionName:
         return f"{self.bucket}/{self.key[:100]!r}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedBlock:
     """A block as it was stored: compressed and sealed. The fields mean what they do in `StoredBlock` and `PlacedBlock`.
 
@@ -54,7 +55,7 @@ class SavedBlock:
     salt: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedVersion:
     """A version or a delete marker. The cluster's wrapping is taken off `inline` and off the data key in `content`, as
     for another region (`dwd.regions.replication.payload_codec`). `versioned` says that its key had a history of
@@ -73,7 +74,7 @@ class SavedVersion:
         return self.content.size > 0 and self.inline is None and not self.blocks
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedChange:
     """What a committed command left of a version. `after` is None where it removed the version."""
 

@@ -10,22 +10,23 @@ Hazard: backups outlive the daemon that wrote them. These types may only gain fi
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.meta.core.control.commands import NO_QUOTA, Quota
 from dwd.meta.core.control.rows import PLAIN, ApiTokenRow, AtRest, RemoteRow, Standing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedAccessKey:
     access_key: str
     secret: bytes = field(repr=False)
     standing: Standing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedUser:
     name: str
     admin: bool
@@ -34,7 +35,7 @@ class SavedUser:
     keys: tuple[SavedAccessKey, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedBucket:
     """`documents` are pairs of a kind and its document, and `settings` of a name and the bucket's own value."""
 
@@ -48,7 +49,7 @@ class SavedBucket:
     settings: tuple[tuple[str, str], ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedRemote:
     """`keys` is what the row had sealed."""
 
@@ -56,7 +57,7 @@ class SavedRemote:
     keys: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedRecord:
     """`secret` is what the record had sealed."""
 
@@ -65,7 +66,7 @@ class SavedRecord:
     secret: bytes = field(default=b"", repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedRecords:
     """`left_out` names what the cluster had and operators have to make again: tables, kinds, and damaged records."""
 
@@ -73,7 +74,7 @@ class SavedRecords:
     left_out: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SavedControl:
     """Everything stands in a fixed order, so that `to_json` gives the same bytes while nothing changes."""
 

@@ -5,18 +5,18 @@ Source: crontab(5) of Debian, also for the hours that daylight saving time skips
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 _NICKNAMES = {"hourly": "0 * * * *", "daily": "0 0 * * *", "weekly": "0 0 * * 0", "monthly": "0 0 1 * *"}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Timetable:
     """A cron expression in a time zone. Work that cannot begin within `window_seconds` is left out; 0 sets no limit."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import NotFound, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.units import counted, format_instant
 from dwd.features.backup.catalogue.entries import policies
@@ -24,7 +25,7 @@ LINES_MAX = 60
 LEGAL_HOLD, OBJECT_LOCK = "legal hold", "object lock"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PrunePlan:
     """The numbers of the backups to remove, and of those that are kept but lose their archive."""
 

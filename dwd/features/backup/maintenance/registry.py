@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, job_name
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import (
@@ -40,7 +40,7 @@ Probe = Callable[[str, str], Awaitable[None]]
 """Has every other node call `check_directory` with a location and a file."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RepoSpec:
     """Describes a repository to create or, with an `identity`, an existing one to add."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from typing import Any, LiteralString, TypeVar
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
 from dwd.features.backup.repository.chain import Chain, read_chain, read_link
@@ -40,7 +40,7 @@ _BESIDE_ARCHIVE = (*_ALWAYS_NEEDED, CONDEMNED, "manifests/", "trees/", "pages/",
 _SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, size INT) WITHOUT ROWID"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScannedFile:
     """A file. `users` names the first and the last backup that need it."""
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.features.backup.catalogue.entries import (
     PRUNE_KIND,
     Depth,
@@ -30,7 +29,7 @@ UNPRUNED_MS_MAX = 30 * 86_400_000
 """A retention that no schedule applies is to be applied by hand within this time."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MaintenanceStatus:
     """The status of one kind of maintenance on one repository."""
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_bytes
@@ -36,7 +37,7 @@ LINE_CHARACTERS_MAX = 300
 TIMEOUTS = {"catalogue": "12h", "content": "30d"}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Cursor:
     """How far the content was read, and what was wrong with it."""
 

@@ -13,10 +13,11 @@ from __future__ import annotations
 import hashlib
 import secrets
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.maintenance.repo_scan import RepoScan
@@ -34,14 +35,14 @@ FILE_OVERHEAD_BYTES = 5 * KIB
 VOLUME_OVERHEAD_BYTES = 128 * KIB
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Item:
     path: str
     size: int
     sha256: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Inventory:
     """Describes one of the `volumes` of an export."""
 

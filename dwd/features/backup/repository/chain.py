@@ -9,10 +9,11 @@ from __future__ import annotations
 import hashlib
 import secrets
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import pairwise
 
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.features.backup.repository.core.damage import damaged, unlisted
 from dwd.features.backup.repository.core.keys import SALT_BYTES, verified
@@ -25,7 +26,7 @@ HOLE_NUMBERS_MAX = 1000
 LINK_BYTES_MAX = 1 << 20
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Chain:
     """The sound manifests, oldest first, and what is wrong with the others. `newest` is the highest number in use."""
 

@@ -9,9 +9,10 @@ Invariant: the first attempt is marked as `untracked` before that tracker is clo
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.features.backup.context import DrContext
@@ -35,7 +36,7 @@ DELETIONS_MAX = 100_000
 """A shard keeps so many deletions for each of so many restores that no job is working on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Attempt:
     """It is recorded before its tracker opens, and removed after that has closed."""
 

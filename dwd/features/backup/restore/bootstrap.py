@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 import structlog
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.blocks.placement.core.layout import decode_layout
 from dwd.features.backup.catalogue.entries import Repo, repos
@@ -24,7 +25,7 @@ ORIGIN = "origin"
 """The new cluster knows the repository by this name."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BootstrapSpec:
     """`secret` opens the repository. The restore waits for this many `nodes`, which decide which profiles fit."""
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT
@@ -13,7 +14,7 @@ from dwd.meta.records import Records, numbered
 KEPT_MAX = 200
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Proof:
     """Accounts for every chosen version. The two roots are equal exactly when all of them are `proven`."""
 
@@ -35,7 +36,7 @@ class Proof:
     restored_root: str = EMPTY_ROOT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Earlier:
     """The attempts at the same restore that did not finish. `started` is when the first of them was asked for."""
 
@@ -51,7 +52,7 @@ class Earlier:
     """When each was asked for, and when it ended."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Restoration:
     """`recovered` is the instant whose state comes back. `notes` tell what differs from the saved settings."""
 

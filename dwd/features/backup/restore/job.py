@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 import structlog
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
@@ -57,7 +58,7 @@ STRAY_OWNER = "admin"
 """This user gets a bucket whose objects were archived, but whose settings were not yet."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Cursor:
     after: VersionName | None = None
     done: int = 0

@@ -7,8 +7,8 @@ told that their keys, buckets or objects do not exist.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.context import DrContext
@@ -26,7 +26,7 @@ PREFIX = "restore: "
 """Every line for the status begins so."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pending:
     """The record has the name of the repository. `command` starts its restore again, once that has `begun`."""
 

@@ -7,7 +7,7 @@ buckets is validated for all of them first, and then applied one by one. It can 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, NotFound, SafetyRefused
 from dwd.base.formats.classification import (
@@ -24,6 +24,7 @@ from dwd.base.formats.classification import (
     decode_classification,
     encode_classification,
 )
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.strong_buckets import not_offered
 from dwd.base.work import collect
@@ -44,7 +45,7 @@ CALL_SECONDS = 20.0
 Edit = Callable[[Classification], Classification]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Change:
     bucket: str
     before: Classification
@@ -53,7 +54,7 @@ class Change:
     """The change enables versioning and object lock on the bucket. Neither can be undone."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Stored:
     """A stored classification: the document of a bucket's `row`, or else a control record with that `revision`."""
 

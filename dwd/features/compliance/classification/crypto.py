@@ -5,12 +5,12 @@ from __future__ import annotations
 import platform
 import ssl
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.crypto_policy import AGE_DAYS_MAX, KeyKind, Library
 from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import Framework
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.settings.frameworks import frameworks_of
 from dwd.base.units import DAY_MS
@@ -30,7 +30,7 @@ RENEWALS = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Age:
     """The age of one key, or for how long a certificate is valid."""
 
@@ -43,7 +43,7 @@ class Age:
         return self.days > AGE_DAYS_MAX[self.kind]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LibraryFacts:
     library: Library
     version: str

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.formats.classification import DataClass
+from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
@@ -20,7 +21,7 @@ PREFIX_CHARACTERS_MAX = 64
 KEY_CHARACTERS_MAX = 128
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Proposal:
     """Says that the objects under `prefix` should have a class, because of what `detector` saw in `key`."""
 

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from concurrent.futures import Executor
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
 from functools import partial
 
 import structlog
@@ -19,6 +18,7 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.formats.classification import Classes, DataClass, lowers
 from dwd.base.formats.compliance import Framework
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Stored
 from dwd.base.settings.frameworks import frameworks_of
 from dwd.base.units import KIB
@@ -42,7 +42,7 @@ SAMPLES_AT_ONCE = 4
 _log = structlog.get_logger("dwd.classification")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WriteRules:
     """The rules that the settings impose on writes to one bucket."""
 

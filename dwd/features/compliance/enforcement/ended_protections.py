@@ -6,11 +6,10 @@ record, so a crash may repeat a record, and loses none.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.meta.client import MetaClient
@@ -25,7 +24,7 @@ EVENTS_A_TURN = 100
 _ONE = "audited"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Audited:
     """The number of the last event that the trail has."""
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 
 import aiohttp
@@ -18,6 +18,7 @@ from yarl import URL
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.compliance import REFUSAL, CheckId, NotRefused
+from dwd.base.frozen import frozen
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.sessions import Sessions
@@ -57,7 +58,7 @@ class Persona(Enum):
     """The bucket's own rules admit it. Its writes must carry `If-Match`, so that they cannot succeed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class S3Endpoint:
     """This node's S3 listener. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
 
@@ -66,7 +67,7 @@ class S3Endpoint:
     pin: Callable[[], bytes] | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Answer:
     """A response. `code` is the error code, and `admitted` says whether the request passed all middleware checks."""
 

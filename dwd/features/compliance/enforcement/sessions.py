@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.frozen import frozen
 from dwd.base.units import format_period
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.features.compliance.settings import LOGOFF
@@ -28,7 +28,7 @@ SIGN_IN_HEADER = "x-dwd-sign-in"
 _AGAIN = f"sign in again: `dwctl compliance sign-in`, or over HTTP one request with the header `{SIGN_IN_HEADER}: yes`"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Use:
     at_ms: int
 

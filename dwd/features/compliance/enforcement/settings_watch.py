@@ -6,11 +6,12 @@ Every node does so, because a hand may have changed one replica only. A node tha
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from dwd.base.clock import Clock
 from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.keys import split_key
@@ -36,7 +37,7 @@ REPAIRED = "a scan found the settings damaged or changed by hand in the database
 _ONE = "settings"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Drift:
     what: str
     violations: dict[str, CheckFinding] = field(default_factory=dict)

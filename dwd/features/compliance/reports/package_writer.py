@@ -10,7 +10,6 @@ import json
 import zipfile
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Mapping
 from contextlib import aclosing
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from dwd.base.errors import InvalidArgument
@@ -23,6 +22,7 @@ from dwd.base.formats.evidence_packages import (
     SEAL_PREFIX,
     SIGNATURE,
 )
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.features.compliance.reports.core.report import Sample
 
@@ -30,7 +30,7 @@ PIECE_BYTES = 64 * KIB
 """This much is compressed in one turn of the event loop, and about as much is sent at a time."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Member:
     """A file of a package. Its content is fetched only when it is written."""
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, counted, first_few, format_time
@@ -47,7 +48,7 @@ CLUSTER = "the cluster"
 """It decides when a review is due."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Head:
     review: Review
     draft: str

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.features.diagnosis.core.facts import Facts
 
 
@@ -19,7 +20,7 @@ class Severity(IntEnum):
     """Data or service is at stake now."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DoctorFinding:
     """`evidence` says what was seen, with figures. `command` is a suggestion; a remark may follow it after " # "."""
 
@@ -29,7 +30,7 @@ class DoctorFinding:
     command: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Check:
     """`fault` names what is looked for, and `consequence` what it leads to."""
 
@@ -40,7 +41,7 @@ class Check:
     look: Callable[[Facts], Iterable[DoctorFinding]]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FeatureChecks:
     """The checks of one feature. They are listed behind the check named `after`, or else at the end."""
 

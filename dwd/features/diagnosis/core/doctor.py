@@ -6,8 +6,8 @@ Invariant: a check passes only if all the facts it needs were there.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.features.diagnosis.core.check import Check, DoctorFinding, FeatureChecks
 from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, quorums, resources, security
 from dwd.features.diagnosis.core.facts import Facts
@@ -19,7 +19,7 @@ FINDINGS_MAX = 100
 """The most that are kept of one check."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Result:
     """`findings` has the gravest first, and `more` counts those left out. `missing` says what was not looked at."""
 

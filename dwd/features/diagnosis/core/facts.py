@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.features.diagnosis.core.machine import Machine
 
 
@@ -22,7 +23,7 @@ class Source(StrEnum):
     GOALS = "goals"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Node:
     name: str
     zone: str
@@ -38,14 +39,14 @@ class Node:
     audit_lost: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Group:
     group: int
     voters: tuple[str, ...]
     has_leader: bool = True
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Device:
     """A device in service, of a node that answers."""
 
@@ -60,7 +61,7 @@ class Device:
     """Since the beginning of its newest pass; 0 where it holds nothing."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Worker:
     node: str
     name: str
@@ -69,7 +70,7 @@ class Worker:
     """Why its last run failed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Bucket:
     name: str
     profile: str
@@ -78,7 +79,7 @@ class Bucket:
     """What the cluster lacks for the profile."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MissedGoal:
     """The survival goal of a bucket, where it is not kept or is at risk."""
 
@@ -88,7 +89,7 @@ class MissedGoal:
     reason: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Job:
     """A job that has not ended."""
 
@@ -100,7 +101,7 @@ class Job:
     updated_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Certificate:
     """`kind` is "node", "authority" or "operator"."""
 
@@ -111,7 +112,7 @@ class Certificate:
     failing: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClosedPort:
     """A listener of `node` that took no connection from the node that asks."""
 
@@ -121,7 +122,7 @@ class ClosedPort:
     error: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Facts:
     """What was found. `missing` says of each source what it did not tell."""
 

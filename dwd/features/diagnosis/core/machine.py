@@ -6,14 +6,15 @@ Hazard: these values travel between nodes as JSON. A type may only gain fields, 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.machine import Listener
 
 FULL_CRITICAL = 0.95
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Disk:
     """The disk below one directory. What the kernel does not tell is empty or None."""
 
@@ -34,7 +35,7 @@ class Disk:
     fallbacks: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Process:
     """What the system allows the daemon, and what it uses."""
 
@@ -51,7 +52,7 @@ class Process:
     system: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Machine:
     """One node."""
 

@@ -6,9 +6,9 @@ a look on any hardware.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 
 SECONDS = "s"
@@ -22,7 +22,7 @@ class Part(StrEnum):
     COMMIT = "commit"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Measure:
     """A time is normal up to `bound`, and a rate from `bound` on. `advice` is for a figure that is not."""
 
@@ -35,7 +35,7 @@ class Measure:
         return value <= self.bound if self.unit == SECONDS else value >= self.bound
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Figure:
     """`target` is the directory, peer or profile. A time is a median, and `worst` the slowest of its samples."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 
 TEXT_CHARACTERS_MAX = 600
@@ -20,7 +21,7 @@ class Result(StrEnum):
     """An operator or a stop condition ended the drill, which then proves nothing."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Figure:
     """A time beside its objective. `basis` says between which moments it was measured."""
 
@@ -36,20 +37,20 @@ class Figure:
         return f"{shown(self.seconds)} (objective {shown(self.objective_seconds)})"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Event:
     unix_ms: int
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Check:
     claim: str
     holds: bool
     evidence: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Point:
     """One drill in a trend."""
 
@@ -60,7 +61,7 @@ class Point:
     rpo_seconds: float | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     """`scope` is what was agreed to, and `timeline` what was done. `live` says that this cluster was acted on."""
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
 
 KIND = "drill.run"
 _COMMON = ("scenario", "rto", "rpo", "timeout")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScenarioInfo:
     """Describes a scenario. `takes` names its own arguments."""
 
@@ -43,7 +43,7 @@ SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DrillSpec:
     """The parsed arguments of one drill."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_ms, stamp_of
 from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.catalogue.entries import policies, repos, runs
@@ -29,7 +29,7 @@ VERSION_BYTES = 4 * KIB
 _WRONG_WISHES = frozenset({"repository.no_such_backup", "repository.not_covered", "restore.arguments"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Source:
     """The state at `stamp`: a backup, and the archive behind its cut."""
 

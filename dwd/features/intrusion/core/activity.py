@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from zlib import crc32
 
+from dwd.base.frozen import frozen
+
 USES_MAX = 1_000
 """Above half of this, unsigned requests get no new rows. Above all of it, signed ones are counted without a bucket."""
 _ROOM = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
@@ -47,7 +49,7 @@ class Failures:
     unknown: set[int] = field(default_factory=set)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     uses: tuple[Use, ...] = ()
     failures: tuple[Failures, ...] = ()

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
 from dwd.features.intrusion.core.directory import Directory
@@ -21,7 +21,7 @@ CHANGES_MAX = 50
 _BLOCKING = frozenset({Detector.SPRAYING, Detector.ENUMERATION})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Detection:
     """A suspected attack. `answer` is the action taken: NOTE, ALERT, SLOW or LOCK. The last two have a lockout."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 
 WIDER = 3
@@ -42,7 +42,7 @@ class Action(StrEnum):
     """The detector's `strong` answer where the caller comes from a network that is new to it, otherwise an alert."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Row:
     """`counts` follows a number: "6 failed sign-ins with one key". A detector without a limit reports each case."""
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.features.intrusion.core.known_networks import KnownNetworks
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Credential:
     """An access key or a token that is in force."""
 

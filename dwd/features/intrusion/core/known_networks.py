@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 
 NETWORKS_MAX = 32
@@ -15,14 +16,14 @@ RENEW_MS = 7 * DAY_SECONDS * 1000
 FORGET_MS = 90 * DAY_SECONDS * 1000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Network:
     network: str
     first_ms: int
     last_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KnownNetworks:
     """A record in the control group. `since_ms` is the time of the account's first request, or 0 before it."""
 

@@ -12,8 +12,8 @@ An address may also be a network.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 from dwd.features.intrusion.core.cidr import overlap
 from dwd.features.intrusion.core.detectors import Action, Detector
@@ -28,7 +28,7 @@ REPEAT_MS = DAY_SECONDS * 1000
 """A lockout is remembered for so long after its end."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Subject:
     """Whom a finding or a lockout is about. With nothing named, that is the whole cluster."""
 
@@ -53,7 +53,7 @@ class Subject:
         return " at ".join(filter(None, (caller, place))) or "the cluster"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Lockout:
     """A record of control. Its answer is SLOW or LOCK. `strikes` counts it and those that it repeats."""
 
@@ -65,7 +65,7 @@ class Lockout:
     strikes: int = 1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Allowance:
     """A record of control. Without detectors it holds for all, and with `until_ms` 0 for ever."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting, Setting, Stored
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Whole
 from dwd.base.units import DAY_SECONDS, format_duration
@@ -78,7 +78,7 @@ SETTINGS: tuple[AnySetting, ...] = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Policy:
     """The values of the settings at one moment."""
 

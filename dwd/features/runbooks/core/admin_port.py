@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from typing import Any, Protocol
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Method:
     """A unary method of the admin API: the fields of its request and of its answer, and whether it only reads."""
 
@@ -21,7 +21,7 @@ class Method:
     """Raises InvalidArgument unless this JSON is a request of the method."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Verbs:
     """The kinds of jobs ("node.drain") and the methods ("Admin/CreateBucket") that there are."""
 
@@ -29,7 +29,7 @@ class Verbs:
     methods: Mapping[str, Method]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Actor:
     """An operator or a token. `person` is the operator behind it, and is empty where that is no longer known."""
 

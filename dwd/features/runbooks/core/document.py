@@ -6,11 +6,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import has_controls
+from dwd.base.frozen import frozen
 
 SOURCE_BYTES_MAX = 24 * 1024
 WEIGHT_MAX = 4 * SOURCE_BYTES_MAX
@@ -20,7 +20,7 @@ DEPTH_MAX = 24
 _STEERS = "this holds a character that would steer a terminal"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Node:
     """A scalar, a list of nodes, or a dict of them. In a dict, `line` is that of the key."""
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum, auto
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.features.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clipped
 from dwd.features.runbooks.core.secrecy import require_placed
 from dwd.features.runbooks.core.templates import (
@@ -43,7 +44,7 @@ class Mode(Enum):
     REHEARSE = auto()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Task:
     """A step at one place of a run, with its input filled in. One that has a `verdict` is only to be recorded."""
 
@@ -103,7 +104,7 @@ class Task:
             return replace(entry, state=state, error=entry.error or error.message)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Turn:
     """What may be worked on now, side by side. Without tasks the run is over."""
 

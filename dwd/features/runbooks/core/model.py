@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
 from dwd.base.escaping import visible_lines
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 
 JOB_KIND = "runbook.run"
@@ -26,7 +27,7 @@ class Action(StrEnum):
     PARALLEL = "parallel"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Parameter:
     name: str
     type: str
@@ -36,7 +37,7 @@ class Parameter:
     default: Any
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Step:
     """One step. `subject` is the verb, text or script that follows its action; `given` is its input, not yet filled."""
 
@@ -69,7 +70,7 @@ class Step:
         return self.action is Action.DO and "/" not in self.subject
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Runbook:
     name: str
     summary: str
@@ -102,7 +103,7 @@ class State(StrEnum):
 OPEN = frozenset({State.RUNNING, State.WAITING, State.DOUBTFUL, State.RETRYING})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Reply:
     """What somebody said to a step. `by` is the operator or token, `person` the operator behind it."""
 
@@ -113,7 +114,7 @@ class Reply:
     text: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """The record of one step in one run. It holds no secret."""
 

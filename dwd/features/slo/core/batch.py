@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from dwd.base.frozen import frozen
 from dwd.base.slo.meter import Count
 from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, TallyCause, TallyCell
 
@@ -14,7 +15,7 @@ CAUSES_KEPT = 64
 """These bound the names of each dimension in one cell. The largest stay."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sample:
     """How an indicator of time stands now. It is bad where there are `codes`, which say why."""
 

@@ -9,10 +9,11 @@ Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import NamedTuple
 
+from dwd.base.frozen import frozen
 from dwd.base.slo.objectives import Objective, Unit
 from dwd.base.units import DAY_SECONDS, first_few, format_duration
 from dwd.features.slo.core.periods import Period
@@ -43,7 +44,7 @@ class State(StrEnum):
     EXHAUSTED = "exhausted"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BudgetStatus:
     """The status of one objective in a period. None, or a missing window, means that there is no data."""
 

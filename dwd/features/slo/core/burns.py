@@ -6,8 +6,8 @@ The rate is that of the alert for a fast burn. What the cluster did before that 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.features.slo.core.budgets import PAIRS, WINDOWS
 from dwd.meta.core.control.slo_counters.commands import MINUTE, TallySpan, TallySum
@@ -20,7 +20,7 @@ BEFORE_MIN = 100
 """So many earlier requests tell how fast a cluster is."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Burn:
     """What was counted for an objective of requests, over the two spans of `spans_of`."""
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import event_name
 from dwd.base.slo.objectives import Objective, Unit
 from dwd.features.slo.core.budgets import BudgetStatus
@@ -21,13 +22,13 @@ EVENT_CHARACTERS_MAX = 160
 OTHER = "other"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Consumer:
     name: str
     bad: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Episode:
     """A stretch of time that was worse than the objective allows."""
 
@@ -38,14 +39,14 @@ class Episode:
     event_text: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Day:
     start: int
     total: int
     bad: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Explanation:
     """Consumers and episodes are the largest first. A second can have several causes, and then counts for each."""
 

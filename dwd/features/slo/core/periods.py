@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 
@@ -16,7 +16,7 @@ ROLLING = "30 days"
 _MONTH = re.compile(r"(2[0-9]{3})-(0[1-9]|1[0-2])")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Period:
     """It begins at `start` and ends before `end`. Its days are those of the time zone."""
 
@@ -35,7 +35,7 @@ class Period:
         return datetime.fromtimestamp(at, _zone(self.zone))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Exclusion:
     """A maintenance window: what is counted in it consumes no budget."""
 

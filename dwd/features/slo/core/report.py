@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.features.slo.core.budgets import BudgetStatus
 from dwd.features.slo.core.explanation import Explanation
 from dwd.features.slo.core.periods import Exclusion, Period
@@ -13,7 +12,7 @@ IN_BUDGET = "in budget"
 """Nothing is met before its month is over."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     """`made` is in Unix seconds. `edition` is 0 unless the report is stored, and rises when late counts change it."""
 

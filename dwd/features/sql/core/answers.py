@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TypeAlias
 
+from dwd.base.frozen import frozen
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+
+@frozen
 class Column:
     """A column of a result or of a table."""
 
@@ -16,7 +17,7 @@ class Column:
     comment: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Head:
     """The statement was accepted. Progress may come before it, and rows never do."""
 
@@ -25,7 +26,7 @@ class Head:
     """The parameters that the text names. A type is empty, or PostgreSQL's name of one that was inferred."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Batch:
     """Whole rows, in the encoding that the statement asked for."""
 
@@ -33,7 +34,7 @@ class Batch:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Progress:
     """How far the query has come. It is sent a few times a second."""
 
@@ -42,7 +43,7 @@ class Progress:
     scanned_bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Summary:
     """The result is complete. Rows that no summary follows are not a result."""
 

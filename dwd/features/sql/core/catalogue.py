@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.answers import Column
 
 Option = bool | int | str | tuple[str, ...] | tuple[tuple[str, str], ...]
 """The value of an option of `read(...)`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Table:
     """A system table, such as `objects`."""
 
@@ -21,7 +22,7 @@ class Table:
     """The columns whose conditions narrow the scan."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class View:
     """A name for files. It grants nothing: its files are read with the rights of whoever asks."""
 
@@ -36,7 +37,7 @@ class View:
     comment: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Catalogue:
     """The tables and views that one caller may see."""
 
@@ -53,7 +54,7 @@ class Catalogue:
         return (*self.views, *self.tables)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class File:
     """One version of an object that a query may read. It stays the same until the query ends."""
 

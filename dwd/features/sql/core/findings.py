@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from dwd.base.frozen import frozen
 
 
 class Technique(StrEnum):
@@ -18,7 +19,7 @@ class Technique(StrEnum):
     ENCODING = "encoding"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InjectionFinding:
     """Names a technique and where it was seen. It holds no value, because a parameter may be a secret."""
 

@@ -12,10 +12,10 @@ Only the task is a pickle, and it goes from the daemon to the worker.
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
 from dwd.base.errors import FieldValue
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.catalogue import Catalogue, File
 from dwd.features.sql.core.findings import InjectionFinding
@@ -83,7 +83,7 @@ class Protection(StrEnum):
     FIRST_TO_KILL = "first-to-kill"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ready:
     """A worker says this before it has seen anything of a caller, so the daemon may believe it."""
 
@@ -91,7 +91,7 @@ class Ready:
     protections: frozenset[Protection]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WorkerTask:
     """The single query that a worker runs."""
 
@@ -100,21 +100,21 @@ class WorkerTask:
     limits: Limits
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Findings:
     """What the injection watch found. The daemon serves no lane until it has judged them."""
 
     findings: tuple[InjectionFinding, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Found:
     """The reply to FIND."""
 
     files: tuple[File, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Failed:
     """A DwError on its way to the daemon."""
 

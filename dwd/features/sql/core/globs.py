@@ -12,9 +12,9 @@ Invariant: matching takes time in proportion to the key, whatever the pattern is
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.validation.patterns import Pattern
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import SCHEMES
@@ -27,7 +27,7 @@ _HIDDEN = re.compile(r"(?<![^/])(?:\.[^/]*+|_[^/=]*+|[^/]*(?:\._COPYING_|_\$fold
 _BRACKET = re.compile(r"(\[[*?\[]])|\[")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Glob:
     """The keys of one bucket that a pattern stands for."""
 

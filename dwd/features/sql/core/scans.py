@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from dwd.base.frozen import frozen
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.errors import Failure
@@ -31,7 +32,7 @@ Filter: TypeAlias = tuple[Case, ...]
 EVERY_ROW: Filter = ({},)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scan:
     table: str
     columns: tuple[str, ...]

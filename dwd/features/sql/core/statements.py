@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from decimal import Decimal
 from enum import StrEnum
 from typing import TypeAlias
+
+from dwd.base.frozen import frozen
 
 TEXT_BYTES_MAX = 256 << 10
 PARAMETERS_MAX = 1000
@@ -59,7 +61,7 @@ class CopyFormat(StrEnum):
     BINARY = "binary"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopyOptions:
     """How COPY TO STDOUT writes rows."""
 
@@ -73,7 +75,7 @@ class CopyOptions:
     """The columns whose values are always quoted. "*" stands for all."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Statement:
     """One query. Values travel beside its text, and are never put into it."""
 
@@ -99,7 +101,7 @@ class Statement:
     """It can only shorten the time that the settings allow."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Limits:
     """What one query may use. A query that needs more fails: no result is ever cut short in silence."""
 

@@ -13,9 +13,9 @@ import socket
 import subprocess
 import sys
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
+from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 from dwd.features.sql.core.frames import COMMAND, LANES
 from dwd.features.sql.engine.channel import Channel, has_hung_up
@@ -26,7 +26,7 @@ _INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
 """What an interpreter may need in order to start. The template forgets even these."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Worker:
     """A process that runs one query."""
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.globs import Glob
@@ -25,7 +26,7 @@ LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
 _CLUSTER = Caller(user="", access_key="", admin=True)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectAccess:
     """Serves all queries of a node. Its methods raise what the seam, `Requester.require` and the object API raise."""
 

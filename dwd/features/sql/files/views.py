@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
@@ -67,7 +68,7 @@ VIEW_COMMENT = declare(
 _glob = lru_cache(maxsize=VIEWS_MAX)(parse_glob)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeptView:
     view: View
     created_by: str

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, TypeAlias
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.catalogue import Table, View
 from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.guard.edits import Edit, origin
@@ -14,7 +15,7 @@ Node: TypeAlias = dict[str, Any]
 """A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Vocabulary:
     """The names that a dialect adds to those of the catalogue. All are in lower case."""
 
@@ -27,7 +28,7 @@ class Vocabulary:
     table_functions: frozenset[str] = frozenset()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Read:
     """One call of `read(...)`, with its parameters resolved."""
 
@@ -40,7 +41,7 @@ class Read:
     """Where the call stands in the caller's text, for errors."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Checked:
     """One query that only reads, and all that it names."""
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from sqlglot import exp
 from sqlglot.dialects.duckdb import DuckDB
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Mode
 from dwd.features.sql.guard.edits import Edit
@@ -52,7 +52,7 @@ TABLE_NAMES = "tables"
 logging.getLogger("sqlglot").disabled = True
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BareQuery:
     """A statement of a kind that may run."""
 

@@ -16,10 +16,10 @@ import operator
 import re
 import string
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import islice, pairwise
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.guard.tokens import Kind, Token, tokens
 
 OPERANDS_MAX = 200
@@ -70,7 +70,7 @@ _SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_
 _BLANK_COMMENT = re.compile(r"\s*+--[-\s]*+")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Skeleton:
     """The skeleton of a text, and what its comments and strings were."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.ports import Requester
 from dwd.net.middleware.request import Request
 
@@ -28,7 +28,7 @@ class Tls(Protocol):
     """The certificates that new connections are shown, as PEM."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PostgresOptions:
     host: str = "127.0.0.1"
     port: int = 0

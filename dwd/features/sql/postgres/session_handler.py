@@ -10,12 +10,13 @@ import secrets
 import zoneinfo
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cache
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.compliance import PURPOSE_HEADER
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.answers import Part
 from dwd.features.sql.core.errors import Failure, stopping
 from dwd.features.sql.ports import Queries, Requester
@@ -43,7 +44,7 @@ def _time_zones() -> Mapping[str, str]:
     return {name.lower(): name for name in names if "/" in name}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SessionContext:
     """The dependencies that all sessions of a node share."""
 

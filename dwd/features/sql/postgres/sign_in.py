@@ -6,10 +6,11 @@ Invariants: credentials are never requested where others could read them. Each a
 from __future__ import annotations
 
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.postgres import scram
 from dwd.features.sql.postgres.core import backend, frontend
@@ -25,7 +26,7 @@ from dwd.net.middleware.request import Effect, Interface, Request
 ALPN = "postgresql"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SignedInClient:
     """A client that has signed in."""
 

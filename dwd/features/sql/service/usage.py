@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS
 from dwd.meta.records import RecordBackend, RecordCopy, Records
 from dwd.runtime.worker import Progress
@@ -36,7 +37,7 @@ class Charge:
         self.scanned_bytes += other.scanned_bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Charges:
     """What one run of a daemon has charged on one day."""
 

@@ -11,8 +11,9 @@ Load, a slow disk elsewhere and careless clients hit the peers too, so they are 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB, counted, format_bytes, format_duration
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot
 
@@ -29,7 +30,7 @@ SAMPLES_MAX = 64
 START_SLACK_SECONDS = 5.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Served:
     """The requests of one operation on one node. `seconds` is the latency at QUANTILE."""
 
@@ -40,7 +41,7 @@ class Served:
     seconds: float | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SoakCursor:
     """The observations of the canary so far. Another runner resumes the soak from this cursor."""
 

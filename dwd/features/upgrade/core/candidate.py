@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.installation import Fitness, Installation
 from dwd.base.releases import SERIES, Release, Series
 from dwd.base.units import first_few
@@ -12,7 +12,7 @@ from dwd.features.upgrade.core.preflight import Check, Daemon, failed, passed
 from dwd.features.upgrade.core.values import PreflightResult
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeInspection:
     """What a switcher found on one node. A field is None if it could not be read."""
 

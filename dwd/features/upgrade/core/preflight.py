@@ -7,10 +7,10 @@ A waiver exists only where an operator can know better, or can accept the cost (
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.policy import Goal
 from dwd.base.slo.objectives import Unit
@@ -68,7 +68,7 @@ class Check(StrEnum):
 WAIVABLE = (Check.QUORUM, Check.SURVIVAL, Check.DISK, Check.CERTIFICATES, Check.BACKUPS, Check.ERROR_BUDGET)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Credential:
     """The certificate of a node, or the authority that signs."""
 
@@ -78,7 +78,7 @@ class Credential:
     """Its renewal is overdue (`dwd.net.pki.renewal`)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Daemon:
     """A node, as the status of the cluster tells it."""
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.units import counted, first_few
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.meta.core.control.rows import Liveness, NodeRow
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeSnapshot:
     """One member of the cluster. If its daemon did not answer, only the row is known."""
 
@@ -43,7 +44,7 @@ class NodeSnapshot:
         return CONTROL_GROUP in self.leads
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GroupSnapshot:
     """A group as its leader reports it. `members` are node names."""
 
@@ -53,7 +54,7 @@ class GroupSnapshot:
     """The members that have no vote."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClusterSnapshot:
     nodes: Mapping[str, NodeSnapshot]
     """The nodes, keyed by name."""

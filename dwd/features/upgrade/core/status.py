@@ -6,9 +6,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.migrations import Description
 from dwd.base.releases import SERIES, Release, Series, skips_a_series
@@ -34,7 +34,7 @@ class Waits(StrEnum):
     """Every node has the new release, and nobody has decided to keep it."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpgradeStatus:
     summary: str
     waits: Waits

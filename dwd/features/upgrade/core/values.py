@@ -6,9 +6,10 @@ Hazard: these are records (`dwd.meta.records`), which daemons of two releases re
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 
 SOAK_SECONDS = 600
@@ -45,7 +46,7 @@ class Phase(StrEnum):
     ROLLED_BACK = "rolled back"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpgradeSpec:
     """The upgrade that an operator requested."""
 
@@ -65,7 +66,7 @@ class UpgradeSpec:
     """How long load balancers get to notice that a node is about to stop."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PreflightResult:
     """The outcome of one pre-flight check."""
 
@@ -77,7 +78,7 @@ class PreflightResult:
     waivable: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Straggler:
     """The last node of a rollback to a release that cannot run the job. It switches itself once the job is over."""
 
@@ -90,7 +91,7 @@ class Straggler:
     """How often it has called a hook. With a supervisor nothing is counted."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Upgrade:
     """One upgrade, from its start until it is finalised or rolled back."""
 
@@ -155,7 +156,7 @@ class Stage(StrEnum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeUpgrade:
     """One node's change of release. An upgrade keeps the latest of each node in each direction."""
 

@@ -12,9 +12,10 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.errors import Busy, Conflict, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
 from dwd.features.upgrade.kubernetes.ports import ApiServer
 
@@ -23,7 +24,7 @@ _CLUSTER = "cluster"
 _POD = "pod."
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinState:
     """The content of the join Secret."""
 

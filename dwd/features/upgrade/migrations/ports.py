@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
@@ -20,7 +20,7 @@ LONG_SECONDS = 600.0
 """For a rehearsal of one group, a count of its rows, or cutting the logs of one node."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HeldGroup:
     """A replica with data."""
 
@@ -29,7 +29,7 @@ class HeldGroup:
     leads: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeVersions:
     """What a daemon says of its binary and of its replicas."""
 

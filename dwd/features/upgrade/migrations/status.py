@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, group_kind
 from dwd.base.migrations import Description
 from dwd.meta.core.migrations.commands import Ledger
@@ -21,7 +21,7 @@ class State(StrEnum):
     """A group's migration history records a different checksum than this binary has."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MigrationStatus:
     """The status of one migration across all groups that it applies to."""
 
@@ -38,7 +38,7 @@ class MigrationStatus:
     """The time from its first entry in any group to its latest entry."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DryRun:
     """What the pending migrations did to copies of the groups."""
 

@@ -6,10 +6,11 @@ from dataclasses import astuple, dataclass
 from typing import LiteralString
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.migrations import Description, Kind, Scope, checksum_of, require_ordered
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Batches:
     """Goes over a table in the order of one column, which holds numbers or blobs."""
 
@@ -19,7 +20,7 @@ class Batches:
     """Changes the rows whose values lie above ?1, up to and including ?2."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Way:
     """The statements that take a database from one format to its neighbor."""
 
@@ -30,7 +31,7 @@ class Way:
     """Selects whatever is wrong afterwards. One row fails the migration."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Reformatting:
     """Brings a device's index, or the archive of metrics, from the format before `format` to that one."""
 
@@ -56,7 +57,7 @@ class Reformatting:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Renaming:
     """Gives sections or keys of the settings file new names. A key stays in its section."""
 

@@ -10,10 +10,10 @@ Invariant: a row is durable before its migration takes effect, and is deleted on
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Scope, checksum_changed
 from dwd.base.version import VERSION
@@ -21,7 +21,7 @@ from dwd.features.upgrade.offline.definitions import Catalogue
 from dwd.runtime.files import Files
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Applied:
     """Binaries of two releases read it, so it may only gain fields."""
 

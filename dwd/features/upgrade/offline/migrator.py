@@ -9,12 +9,13 @@ from __future__ import annotations
 from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
 from contextlib import closing, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.migrations import Description, Scope
 from dwd.base.releases import THIS
 from dwd.base.user_files import decode
@@ -33,13 +34,13 @@ class Direction(StrEnum):
     BACKWARD = "backward"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Store:
     scope: Scope
     path: Path
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Run:
     """What came of one migration on one file."""
 
@@ -51,7 +52,7 @@ class Run:
     error: DwError | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Migrator:
     """Its methods block. What a migration raises comes back in its `Run`."""
 

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.features.upgrade.regions.core.values import RegionProgress, Warrant
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.regions.membership.ports import Ask
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionPlan:
     """What a region that could be upgraded now says to that."""
 
@@ -18,14 +19,14 @@ class RegionPlan:
     warnings: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlanRegion(Ask[RegionPlan]):
     """Has a region plan "upgrade.roll" with these arguments. It raises what its pre-flight raises."""
 
     arguments: tuple[JobArgument, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SteerRegion(Ask[RegionProgress]):
     """Claims a region for a job, and sets its weight unless `percent` is None."""
 
@@ -33,7 +34,7 @@ class SteerRegion(Ask[RegionProgress]):
     percent: int | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RollRegion(Ask[RegionProgress]):
     """Has a region start "upgrade.roll", unless it has done so since it was claimed."""
 
@@ -41,14 +42,14 @@ class RollRegion(Ask[RegionProgress]):
     arguments: tuple[JobArgument, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DismissRegion(Ask[RegionProgress]):
     """Ends the claim of a job, which gives the region its full weight. Another job's claim stays."""
 
     warrant: Warrant
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Claimant:
     """The job that has claimed a region, and the region that runs it. Both are empty where there is none."""
 
@@ -58,7 +59,7 @@ class Claimant:
     """The series that the answering region is finalised at. Release 1.1 does not say."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskClaimant(Ask[Claimant]):
     """Asks a region who has claimed it."""
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from dwd.base.errors import DeadlineExceeded, DwError, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.json_form import to_json
 from dwd.base.regions import Region
 from dwd.base.units import first_few, format_duration
@@ -26,7 +26,7 @@ CLAIM = "claim the regions"
 TOO_OLD = "upgrade.region_too_old"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Turn:
     leg: RegionStep | None
     """None for a region that runs the release already."""

@@ -8,12 +8,12 @@ import json
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Any
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.installation import Fitness
 from dwd.base.releases import SERIES, Release, Series
 from dwd.features.upgrade.slots.process import described_end, variables_for_child
@@ -32,7 +32,7 @@ class _NoAnswer(Exception):
     """A command printed no JSON. That is a finding about the release, and no failure of the examination."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Passed:
     fitness: Fitness
     grounds: tuple[object, ...]

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import os
 import shutil
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, DwError
+from dwd.base.frozen import frozen
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
 from dwd.features.upgrade.slots import environment
@@ -25,7 +25,7 @@ PROGRESS = ".progress"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InstallResult:
     slot: Slot
     changed: bool

@@ -18,11 +18,11 @@ import shutil
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release, releases_among
 from dwd.base.user_files import read_keys
@@ -36,7 +36,7 @@ ORIGIN = "slot.json"
 _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Origin:
     """Where an installed slot came from. An adopted slot, or one from a system package, has no origin."""
 
@@ -45,7 +45,7 @@ class Origin:
     libraries: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Slot:
     release: Release
     path: Path

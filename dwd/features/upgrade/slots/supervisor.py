@@ -13,12 +13,13 @@ import asyncio
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.features.upgrade.slots.core import activation as stints
@@ -33,7 +34,7 @@ STEADY_SECONDS = 60.0
 _log = structlog.get_logger("dwd.slots")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Timeouts:
     ready_seconds: float
     """How long a new release may take to load, and then to become ready."""

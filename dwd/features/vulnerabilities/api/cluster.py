@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import natural
@@ -31,7 +32,7 @@ ASK_SECONDS = 15.0
 NODES_AT_ONCE = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Inventory:
     """The places of the components are the names of nodes. Each gap names a node that did not tell."""
 
@@ -39,7 +40,7 @@ class Inventory:
     gaps: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Evidence:
     nodes: tuple[NodeScan, ...]
 

@@ -13,12 +13,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import DAY_MS, MIB, counted, first_few, format_time
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component
@@ -29,7 +29,7 @@ KEPT_BYTES_MAX = 16 * MIB
 """Of the advisories about the components of one scan."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Head:
     as_of_unix_ms: int
     """The last change in the dump that it was built from. Signing an old dump anew does not make it younger."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from dwd.base.frozen import frozen
 
 _NAME = re.compile(r"\w+(?:(?:-|::)[a-z]\w*)*")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Product:
     name: str
     cpe: str

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.formats.advisories import Severity
+from dwd.base.frozen import frozen
 
 PYPI = "pypi"
 CPE = "cpe"
@@ -27,7 +28,7 @@ class ScanOutcome(StrEnum):
     VULNERABLE = "vulnerable"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Component:
     """One version of a Python package or of a native library."""
 
@@ -50,7 +51,7 @@ class Component:
         return f"{self.name} {self.version}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionRange:
     """Affected versions: `first` and `last` are among them, `after` and `fixed` are not. An empty bound is open."""
 
@@ -60,7 +61,7 @@ class VersionRange:
     fixed: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rating:
     """`score` and `vector` are those of CVSS. Some sources name only a severity."""
 
@@ -69,7 +70,7 @@ class Rating:
     vector: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Advisory:
     """What one source says about one subject."""
 
@@ -83,7 +84,7 @@ class Advisory:
     """Affected versions outside the spans."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdvisorySet:
     """The advisories that the sources returned. Each of `doubts` is a clause that says why some may be missing."""
 
@@ -102,7 +103,7 @@ class AdvisorySet:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Vulnerability:
     """One vulnerability of one component, under all of its names."""
 
@@ -132,7 +133,7 @@ class Vulnerability:
         return order.index(self.rating.severity if self.rating else Severity.HIGH) >= order.index(threshold)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scan:
     """The findings come worst first. `gone` are those of the scan before that this one no longer has."""
 
@@ -149,7 +150,7 @@ class Scan:
     """The date of the newest database that this scan or one before it has read."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeScan:
     """What a node found when it last scanned itself. `scanned_unix_ms` is 0 where there is no such scan."""
 

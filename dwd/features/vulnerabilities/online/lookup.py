@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from urllib.parse import quote
 
 from packaging.utils import InvalidName, canonicalize_name
 
 from dwd.base.errors import Corrupt, Unavailable
+from dwd.base.frozen import frozen
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.osv import OsvRecord
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Rating
@@ -20,7 +21,7 @@ from dwd.features.vulnerabilities.online.nvd import Nvd
 from dwd.features.vulnerabilities.online.web import RetryPolicy, fetch
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Online:
     """The options of the online sources. `pip_audit` is a path, or a name on the PATH."""
 

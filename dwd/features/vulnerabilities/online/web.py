@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass
 from http import HTTPStatus
 
 import aiohttp
 
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, failure_of
 from dwd.net.http.tls import client_context
@@ -24,7 +24,7 @@ _PASSING = frozenset({403, 429, 500, 502, 503, 504})
 """NVD answers 403 to a caller who is too fast."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RetryPolicy:
     answer_seconds: float = 60.0
     retry_seconds: float = 16.0

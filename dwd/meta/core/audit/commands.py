@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.formats.audit.roots import Root
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, NodeId, Stamp
 from dwd.meta.core.query import StaleQuery
 
@@ -16,7 +15,7 @@ FOUNDED_KIND = "trail-group"
 """Control has a record of this kind once the group exists. Before that, it takes neither members nor records."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AppendActs:
     """Appends encoded audit events. A stream sends one batch at a time, with increasing numbers. A repeated batch
     changes nothing, and its receipt has `existed` set. Refused: InvalidArgument audit.malformed.
@@ -28,14 +27,14 @@ class AppendActs:
     acts: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CutRoot:
     """Makes an unsigned root of all records that have none, unless the record `through` has one."""
 
     through: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SignRoot:
     """Signs the oldest unsigned root. It changes nothing of a signed one. Refused: Conflict audit.other_root."""
 
@@ -44,7 +43,7 @@ class SignRoot:
     signature: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TrimTrail:
     """Deletes some of the records up to the end of a signed root. The receipt says whether there are `more`.
     Refused: InvalidArgument audit.no_such_root.
@@ -56,7 +55,7 @@ class TrimTrail:
 TrailCommand = AppendActs | CutRoot | SignRoot | TrimTrail
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TrailHead:
     """The row of the table `trail`, as of the log index `index`."""
 
@@ -74,12 +73,12 @@ class TrailHead:
     """The last record that a signed root covers."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetTrailHead(StaleQuery[TrailHead]):
     """Raises Corrupt unless the newest records lead to the head's hash."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Selection:
     """`records` are packed as `dwd.meta.core.audit.chunks` says. `cursor` is where to go on, or 0."""
 
@@ -88,7 +87,7 @@ class Selection:
     cursor: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SelectRecords(StaleQuery[Selection]):
     """Asks for the records from `first` to `last` that match. All replicas that have them give the same answer.
 
@@ -107,12 +106,12 @@ class SelectRecords(StaleQuery[Selection]):
     digest_only: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RootsAnswer:
     roots: tuple[Root, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListRoots(StaleQuery[RootsAnswer]):
     """Asks for the roots with the numbers from `first` to `last`, or for the one of them that covers a record."""
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from dwd.base.formats.audit.records import GENESIS
 from dwd.base.formats.audit.roots import Root
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.meta.core.tx import Reader
 from dwd.raft.core.configuration_codec import decode_configuration
@@ -25,7 +26,7 @@ class AuditLogRow:
     signed: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AuditLogSize:
     """The bytes of one replica's pages in use and of its free pages, and the voters that have such a replica."""
 

@@ -5,9 +5,10 @@ can be told apart from a different request.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, JobId, LayoutEpoch, NodeId, ShardEpoch
 from dwd.base.policy import Criticality, Tier
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -35,7 +36,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.slo_counters.commands import AddTallies
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InitialiseCluster:
     """The first command of a cluster's life. Same cluster id again: nothing happens. Refused: AlreadyExists."""
 
@@ -47,7 +48,7 @@ class InitialiseCluster:
     shards: tuple[ShardRange, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AddNode:
     """Admit a node. The same node with the same name again updates it. Refused: AlreadyExists (name taken),
     PermissionDenied meta.node_removed (a removed node comes back only as a newcomer, with another id).
@@ -63,7 +64,7 @@ class AddNode:
     """The active one of the sealed ring. Refused: Busy meta.keyring_stale unless it is the present one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpdateNode:
     """What a node says of itself at start. `version_newest` 0 (of a node that says nothing of it): the oldest.
     Refused: NotFound.
@@ -75,7 +76,7 @@ class UpdateNode:
     version_newest: int = 1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoveNode:
     """Its rows go, its id is remembered as removed. Refused: SafetyRefused while it has devices that are not LOST or
     RETIRED, or while it is ACTIVE. Receipt.existed.
@@ -84,7 +85,7 @@ class RemoveNode:
     node: NodeId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetNodeLiveness:
     """A transition, not a heartbeat. Refused: NotFound."""
 
@@ -92,7 +93,7 @@ class SetNodeLiveness:
     liveness: Liveness
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetNodeStanding:
     """ACTIVE -> DRAINING -> DRAINED, and back to ACTIVE from both. Refused: NotFound; Conflict meta.node_not_draining
     (DRAINED of one that is ACTIVE); SafetyRefused meta.last_active_node.
@@ -102,7 +103,7 @@ class SetNodeStanding:
     standing: NodeStanding
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AddDevice:
     """The same device on the same node again updates weight, capacity, rack and zone. Refused: NotFound (node),
     Conflict.
@@ -116,7 +117,7 @@ class AddDevice:
     zone: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetDeviceState:
     """What a device is able to do. Refused: NotFound; Conflict meta.device_gone (LOST and RETIRED are final: a device
     that returns is new); InvalidArgument: DRAINING is no ability but a wish (SetDeviceDraining).
@@ -127,7 +128,7 @@ class SetDeviceState:
     reason: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetDeviceDraining:
     """What an operator wants of a device; it holds until it is taken back. Refused: NotFound; Conflict
     meta.device_gone.
@@ -137,7 +138,7 @@ class SetDeviceDraining:
     draining: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StageLayout:
     """A layout to be looked at before it is applied; takes the place of another one that is staged. Compare-and-swap
     on `epoch` as ApplyLayout. Refused: Conflict meta.layout_epoch.
@@ -147,12 +148,12 @@ class StageLayout:
     layout: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DropStagedLayout:
     """Receipt.existed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ApplyLayout:
     """Compare-and-swap: `epoch` must be one more than the newest, and with a `staged_hash` the SHA-256 of what is
     staged must be it: that is applied then, and `layout` is empty. Whatever was staged is staged no more.
@@ -164,7 +165,7 @@ class ApplyLayout:
     staged_hash: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RetireLayouts:
     """Layouts below `below` hold no data any more: every shard is fenced and reports no block of them. The newest
     is never retired; of the retired ones the newest is kept, to go back to. Receipt.count.
@@ -173,7 +174,7 @@ class RetireLayouts:
     below: LayoutEpoch
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateBucket:
     """Refused: AlreadyExists objects.bucket_owned_by_you / objects.bucket_exists, NotFound (owner), Busy."""
 
@@ -187,7 +188,7 @@ class CreateBucket:
     allow_fallback: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetBucketAtRest:
     """Of objects stored from now on, under a new epoch (Receipt.count) that the shards are to be told; nothing happens
     where it is so already. Refused: NotFound; Conflict meta.bucket_changed (`epoch`, if given, is not the present one,
@@ -199,7 +200,7 @@ class SetBucketAtRest:
     epoch: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetBucketPolicy:
     """How the bucket's data is stored from now on, under a new epoch (Receipt.count), which the shards must be told
     (UnsealBucket). What it is already changes nothing and gives the present epoch. Refused: NotFound; Busy
@@ -214,7 +215,7 @@ class SetBucketPolicy:
     expected_epoch: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BeginDeleteBucket:
     """State DELETING under a new epoch, which the shards are to be sealed with. Repeatable: a bucket that is DELETING
     keeps its epoch. Receipt.count: the epoch. Refused: NotFound; Conflict unless DELETING under `epoch`, if given.
@@ -225,7 +226,7 @@ class BeginDeleteBucket:
     """To go on with a deletion that somebody else began; 0: whatever the bucket is."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CancelDeleteBucket:
     """Back to ACTIVE under a new epoch (Receipt.count), which the shards must be told. Refused: NotFound, Conflict."""
 
@@ -233,7 +234,7 @@ class CancelDeleteBucket:
     epoch: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FinishDeleteBucket:
     """Remove a bucket that is DELETING under `epoch`. Repeatable. Refused: Conflict."""
 
@@ -241,7 +242,7 @@ class FinishDeleteBucket:
     epoch: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateUser:
     """Refused: AlreadyExists meta.user_exists."""
 
@@ -249,7 +250,7 @@ class CreateUser:
     admin: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetUserState:
     """Refused: NotFound."""
 
@@ -257,14 +258,14 @@ class SetUserState:
     standing: Standing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteUser:
     """With its access keys. Refused: NotFound; Conflict meta.user_owns_buckets."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateAccessKey:
     """Refused: NotFound (user); AlreadyExists; Busy (more than a user may have)."""
 
@@ -273,7 +274,7 @@ class CreateAccessKey:
     sealed_secret: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetAccessKeyState:
     """Refused: NotFound."""
 
@@ -281,14 +282,14 @@ class SetAccessKeyState:
     standing: Standing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteAccessKey:
     """Receipt.existed."""
 
     access_key: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateJoinToken:
     """`digest` is SHA-256 of the token's secret half. Expired tokens are swept by the same command. Refused: Busy."""
 
@@ -297,7 +298,7 @@ class CreateJoinToken:
     expires_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UseJoinToken:
     """Consume a token for one node; the same node may use it again. Refused: PermissionDenied
     meta.token_unknown / meta.token_expired / meta.token_used.
@@ -307,7 +308,7 @@ class UseJoinToken:
     node: NodeId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetSetting:
     """Keeps a text without history: what operators set goes by `ChangeSettings`. An empty value removes it.
     Refused: Busy (too many); Conflict meta.setting_changed.
@@ -319,7 +320,7 @@ class SetSetting:
     """Compare-and-swap: the value it must have now, empty for not set. None: whatever it has."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetShardMap:
     """Compare-and-swap: `epoch` must be one more than the present one. Refused: Conflict meta.shard_epoch."""
 
@@ -330,7 +331,7 @@ class SetShardMap:
 # Commands that keep documents of buckets.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetBucketDocument:
     """Keep a document of the bucket, in place of the one of that kind; empty: remove it. `fenced`: objects depend on
     it, so the bucket gets a new epoch (Receipt.count), which the shards must be told. What it is already changes
@@ -364,7 +365,7 @@ class Holder(IntEnum):
     """Of all buckets that the user owns, together."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Quota:
     """The most that may be stored, all versions counted; 0: as much as there is room for."""
 
@@ -375,7 +376,7 @@ class Quota:
 NO_QUOTA = Quota()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetQuota:
     """Receipt.existed: there was one. Refused: NotFound; InvalidArgument."""
 
@@ -394,7 +395,7 @@ QuotaCommand = SetQuota
 # Commands about named keys and the rotation of the cluster's keyring.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateNamedKey:
     """Refused: AlreadyExists; Busy (too many; meta.keyring_stale)."""
 
@@ -402,7 +403,7 @@ class CreateNamedKey:
     sealed_key: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetNamedKeyState:
     """Refused: NotFound."""
 
@@ -410,7 +411,7 @@ class SetNamedKeyState:
     standing: Standing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RotateKeyring:
     """A new version of the cluster's keys: every node's copy of the ring at once, compare-and-swap. Boxes sealed with
     an older version are refused from here on. Refused: Conflict meta.keyring_changed (`version` is not one more than
@@ -421,7 +422,7 @@ class RotateKeyring:
     rings: tuple[SealedRing, ...] = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RewrapBoxes:
     """Put boxes of the present version in the place of older ones that hold the same. What changed meanwhile, or is
     gone, is left alone. Receipt.count: how many were. Refused: Busy meta.keyring_stale.
@@ -430,7 +431,7 @@ class RewrapBoxes:
     boxes: tuple[BoxChange, ...] = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RetireKeys:
     """Every node's ring without the versions before `version`, the present one. Refused: Conflict meta.keyring_in_use
     while a box names one of them, meta.keyring_changed as RotateKeyring.
@@ -449,7 +450,7 @@ AUTHORITIES_VERSION = 2
 """The version of control that has them: a binary that does not know it must never meet these commands."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StageAuthority:
     """Everybody trusts it from here on, beside the one that signs. Staged already: nothing happens. Refused: Conflict
     meta.authority_staged (another one is); Busy (too many, meta.keyring_stale).
@@ -460,7 +461,7 @@ class StageAuthority:
     sealed_key: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SwitchAuthority:
     """The staged authority `name` signs from here on, and `old`, which did, is only trusted. `nodes` trust the new one:
     they must be all there are. Done already: nothing happens. Refused: NotFound; Conflict meta.authority_changed.
@@ -471,7 +472,7 @@ class SwitchAuthority:
     nodes: tuple[NodeId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DropAuthority:
     """Nobody trusts it any more: one that signed before, or one that was staged. `nodes` have certificates of another:
     they must be all there are. Not there: nothing happens. Refused: Conflict meta.authority_changed.
@@ -487,7 +488,7 @@ AuthorityCommand = StageAuthority | SwitchAuthority | DropAuthority
 # Commands about operators: who may call the admin service, and as what. All need version 4 of control.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AddOperator:
     """Admit an operator by `key`, SHA-256 of its public key. The same name, role and key again renews it
     (Receipt.existed); a revoked name may come back with another key. `replace`: also a name that is in force, whose
@@ -505,7 +506,7 @@ class AddOperator:
     replace: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RenewOperator:
     """A new certificate for the same key. Refused: NotFound; PermissionDenied meta.operator_revoked / meta.operator_key
     (the name goes by another key now).
@@ -516,7 +517,7 @@ class RenewOperator:
     expires_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RevokeOperator:
     """Its certificates are refused from then on, wherever this is known. Receipt.existed: they were already. Refused:
     NotFound; SafetyRefused meta.last_admin.
@@ -531,7 +532,7 @@ OperatorCommand = AddOperator | RenewOperator | RevokeOperator
 # Commands about API tokens. All need a control that has them (dwd.meta.core.control.api_tokens).
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateApiToken:
     """Refused: InvalidArgument; AlreadyExists meta.api_token_exists; NotFound meta.no_such_user; Busy (too many)."""
 
@@ -545,7 +546,7 @@ class CreateApiToken:
     created_by: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RevokeApiToken:
     """The token is refused from then on, wherever this is known. Receipt.existed: it was already. Refused: NotFound."""
 
@@ -558,7 +559,7 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 # Commands about other S3 servers.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetRemote:
     """Know a remote, or know it anew: jobs that use it go on with the new keys. Receipt.existed. Refused: Busy (too
     many; meta.keyring_stale), InvalidArgument.
@@ -576,7 +577,7 @@ class SetRemote:
     changed_by: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoveRemote:
     """Forget a remote and its keys. Refused: NotFound; Conflict meta.remote_in_use while a live job names it."""
 
@@ -591,7 +592,7 @@ RemoteCommand = SetRemote | RemoveRemote
 SHARD_BUSY = "shard.busy"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BeginResharding:
     """Reserves one shard to be cut at `cut`, or two neighbours to be joined, and group ids for the children.
 
@@ -605,7 +606,7 @@ class BeginResharding:
     voters: tuple[NodeId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NoteResharding:
     """Says that a voter is ready for the parents to close, or with `born` that it runs the children."""
 
@@ -614,14 +615,14 @@ class NoteResharding:
     born: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PublishResharding:
     """Puts the children in their parents' place in the map. Each has committed under a leader of its own."""
 
     resharding: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EndResharding:
     """Forgets a resharding that is published, or that its first parent has called off."""
 
@@ -634,7 +635,7 @@ MapCommand = BeginResharding | NoteResharding | PublishResharding | EndReshardin
 # Commands of control about jobs. Every one but CreateJob and AskJob names the lease it is sent under.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateJob:
     """Receipt.count: the job's id; Receipt.existed: a live job of this kind with these arguments, which stays as it
     is. The oldest jobs that are over are forgotten. Refused: InvalidArgument (bounds; job.plan_hash), Busy job.live.
@@ -647,7 +648,7 @@ class CreateJob:
     asked_by: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LeaseJob:
     """`node` runs the job for `lease_ms` from this entry's stamp on; a lease that expired, or whose node is DOWN, is
     taken over. Receipt.count: the lease's epoch.
@@ -659,7 +660,7 @@ class LeaseJob:
     lease_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReportJob:
     """How far the step is; the lease begins anew. `lease_ms` 0 gives the job back. A job never returns to an earlier
     step. Refused: Conflict job.fenced, InvalidArgument.
@@ -675,7 +676,7 @@ class ReportJob:
     lease_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FinishJob:
     """`state` DONE, or FAILED with its error, or CANCELLED once undone. Refused: Conflict job.fenced."""
 
@@ -687,7 +688,7 @@ class FinishJob:
     error: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AskJob:
     """An operator's wish. It takes the lease away: the runner notices, and nothing it still sends takes effect.
     What is so already stays so. Refused: NotFound; Conflict job.over, job.cancelling.

@@ -6,10 +6,10 @@ import base64
 import hashlib
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, NodeId, Stamp
 
 
@@ -40,13 +40,13 @@ WORKING = (JobState.RUNNING, JobState.CANCELLING)
 """States in which whoever holds the lease acts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobArgument:
     name: str
     value: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobPlan:
     """What a job is going to do, as it is shown before anything is done."""
 
@@ -64,7 +64,7 @@ class JobPlan:
     """Canonical JSON of what the steps work from."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobRow:
     job: JobId
     kind: str

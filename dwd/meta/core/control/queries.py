@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, JobId, LayoutEpoch, NodeId, Stamp
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import (
@@ -30,7 +29,7 @@ from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.query import Query
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Topology:
     """Everything placement and membership look at, from one transaction."""
 
@@ -70,49 +69,49 @@ class Topology:
         return next((row.value for row in self.settings if row.name == name), "")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetTopology(Query[Topology]):
     pass
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketAnswer:
     bucket: BucketRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetBucket(Query[BucketAnswer]):
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketDocument:
     kind: str
     document: bytes
     changed: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketDocumentsAnswer:
     """By kind."""
 
     documents: tuple[BucketDocument, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetBucketDocuments(Query[BucketDocumentsAnswer]):
     """None for a bucket that does not exist."""
 
     bucket: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketsAnswer:
     buckets: tuple[BucketRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListBuckets(Query[BucketsAnswer]):
     """By name after `after`; of one owner unless `owner` is empty."""
 
@@ -121,23 +120,23 @@ class ListBuckets(Query[BucketsAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NamedKeysAnswer:
     keys: tuple[NamedKeyRow, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListNamedKeys(Query[NamedKeysAnswer]):
     """All, by name: there are few."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BoxesAnswer:
     boxes: tuple[SealedBox, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListBoxes(Query[BoxesAnswer]):
     """What of one kind is sealed with the cluster keyring, by name after `after`."""
 
@@ -146,29 +145,29 @@ class ListBoxes(Query[BoxesAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UserAnswer:
     user: UserRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetUser(Query[UserAnswer]):
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UsersAnswer:
     users: tuple[UserRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListUsers(Query[UsersAnswer]):
     after: str = ""
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccessKeyAnswer:
     """Both None: unknown."""
 
@@ -176,52 +175,52 @@ class AccessKeyAnswer:
     user: UserRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetAccessKey(Query[AccessKeyAnswer]):
     access_key: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccessKeysAnswer:
     keys: tuple[AccessKeyRow, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListAccessKeys(Query[AccessKeysAnswer]):
     """A user's, by creation."""
 
     user: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OperatorsAnswer:
     operators: tuple[OperatorRow, ...]
     known: bool
     """False: control is of a version that has no operators yet."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListOperators(Query[OperatorsAnswer]):
     """All, by name: there are few."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ApiTokenAnswer:
     token: ApiTokenRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetApiToken(Query[ApiTokenAnswer]):
     token: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ApiTokensAnswer:
     tokens: tuple[ApiTokenRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListApiTokens(Query[ApiTokensAnswer]):
     """By id after `after`."""
 
@@ -229,22 +228,22 @@ class ListApiTokens(Query[ApiTokensAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemotesAnswer:
     remotes: tuple[RemoteRow, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListRemotes(Query[RemotesAnswer]):
     """All, by name: there are few."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinTokenAnswer:
     token: JoinTokenRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetJoinToken(Query[JoinTokenAnswer]):
     token: str
 
@@ -254,23 +253,23 @@ class GetJoinToken(Query[JoinTokenAnswer]):
 NEWEST = JobId(0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobAnswer:
     job: JobRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetJob(Query[JobAnswer]):
     job: JobId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobsAnswer:
     jobs: tuple[JobRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListJobs(Query[JobsAnswer]):
     """Newest first, those before `before` (0: from the newest on); only live ones unless `over`."""
 

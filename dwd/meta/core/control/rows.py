@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Policy, Tier
 from dwd.base.versions import Versioning
@@ -59,7 +60,7 @@ class Encryption(IntEnum):
     """Wrapped by a named key of the cluster."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AtRest:
     """How the objects of a bucket lie on devices."""
 
@@ -93,7 +94,7 @@ class Role(IntEnum):
     """Everything."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeAddresses:
     """host:port of each listener as other nodes and clients reach it."""
 
@@ -102,7 +103,7 @@ class NodeAddresses:
     admin: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Domain:
     """Failure domains, largest first; the node itself is the smallest."""
 
@@ -111,7 +112,7 @@ class Domain:
     rack: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeRow:
     node: NodeId
     name: str
@@ -129,7 +130,7 @@ class NodeRow:
     standing_since: Stamp = ZERO_STAMP
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemovedNodeRow:
     """A node that was removed: its certificate is refused wherever this is known, its id never joins again."""
 
@@ -138,7 +139,7 @@ class RemovedNodeRow:
     removed: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeviceRow:
     device: DeviceId
     node: NodeId
@@ -156,7 +157,7 @@ class DeviceRow:
     """To be emptied, whatever becomes of it meanwhile: a device that fails and returns goes on draining."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LayoutRow:
     """`layout` is opaque here (dwd.blocks.core). All layouts that some block row may still name are kept, and of those
     that none names (`retired`) the newest.
@@ -168,7 +169,7 @@ class LayoutRow:
     retired: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StagedLayoutRow:
     """A layout that waits for an operator."""
 
@@ -177,7 +178,7 @@ class StagedLayoutRow:
     staged: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketRow:
     name: str
     owner: str
@@ -205,7 +206,7 @@ class BucketRow:
         )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UserRow:
     name: str
     admin: bool
@@ -213,7 +214,7 @@ class UserRow:
     created: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccessKeyRow:
     access_key: str
     user: str
@@ -223,7 +224,7 @@ class AccessKeyRow:
     created: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NamedKeyRow:
     """A key that objects may be encrypted with by name."""
 
@@ -245,7 +246,7 @@ class BoxKind(IntEnum):
     RECORD = 5
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SealedBox:
     """`name`: of the access key, bucket, named key, remote or record; empty for the authority's."""
 
@@ -254,7 +255,7 @@ class SealedBox:
     box: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BoxChange:
     kind: BoxKind
     name: str
@@ -262,7 +263,7 @@ class BoxChange:
     new: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SealedRing:
     """The keyring in a box that only this node opens."""
 
@@ -270,7 +271,7 @@ class SealedRing:
     box: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OperatorRow:
     """Who may call the admin service. `key` is SHA-256 of the public key, empty while it is not known, as
     `expires_unix_ms` is 0 then. `added_by` is who asked for the certificate.
@@ -286,7 +287,7 @@ class OperatorRow:
     added_by: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JoinTokenRow:
     token: str
     """The token's id; the secret half is only in the operator's hands, as a digest here."""
@@ -295,7 +296,7 @@ class JoinTokenRow:
     used_by: NodeId | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardRange:
     """`group` owns keys from `start` (see `shard_key`) up to the next range's start."""
 
@@ -303,7 +304,7 @@ class ShardRange:
     group: GroupId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClusterRow:
     cluster: ClusterId
     name: str
@@ -323,7 +324,7 @@ class AuthorityState(IntEnum):
     """It signed before; it goes once no certificate of it is in use."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AuthorityRow:
     """An authority that is trusted beside the one that signs (which stands in the row of the cluster)."""
 
@@ -337,7 +338,7 @@ class AuthorityRow:
     since: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingRow:
     name: str
     value: str
@@ -375,7 +376,7 @@ class ScopeAccess(IntEnum):
     WRITE = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TokenScope:
     """The keys of one bucket that begin with `prefix`."""
 
@@ -384,7 +385,7 @@ class TokenScope:
     access: ScopeAccess = ScopeAccess.READ_WRITE
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ApiTokenRow:
     """A token of the REST API. `token` is its id; the secret is in the bearer's hands only, `digest` its SHA-256."""
 
@@ -418,7 +419,7 @@ class KeySource(IntEnum):
     """A profile in the AWS files of each node."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteRow:
     """`endpoint` is empty for AWS. `authority` (PEM) signed the server's certificate, where the system's do not do."""
 

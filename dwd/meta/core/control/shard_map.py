@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, GroupId, JobId, NodeId, ShardEpoch
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.shard.ranges import LAST
@@ -12,7 +11,7 @@ from dwd.meta.core.shard.ranges import LAST
 SHARDS_MAX = 100_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Resharding:
     """A split of one parent, or a merge of two, over the shard keys [start, end). Its halves meet at `cut`.
 
@@ -41,7 +40,7 @@ class Resharding:
         return any(one.group == group for one in self.children)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardMap:
     """Ranges in order of start; the first starts at b"". `last_group` is the last id that a resharding was given."""
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import LiteralString
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.migrations import Scope
 from dwd.base.sql_text import identifier, placeholders
@@ -29,7 +30,7 @@ KEY_CHARACTERS_SHOWN = 200
 MEND = "mend or delete that row and finalise again, or roll the upgrade back"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Batch:
     """The rows behind a cursor. The `condition` holds for those of them that are not done, with `bindings`."""
 

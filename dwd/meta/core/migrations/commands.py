@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 from dwd.meta.core.query import Query
 
@@ -26,7 +26,7 @@ class MigrationStage(IntEnum):
     DONE = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetVersion:
     """The group's active version becomes this one: the present one plus one. A binary that does not know the version
     stops here, and so does one whose migrations have another `checksum`.
@@ -41,7 +41,7 @@ class SetVersion:
     """The proposer's `Versions.checksum` of the version. Nothing is compared where it is empty."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LowerVersion:
     """The group's active version becomes this one: the present one minus one.
 
@@ -51,7 +51,7 @@ class LowerVersion:
     version: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MigrateRows:
     """Takes a walk one batch further. It begins anew where it last went the other way. The receipt has the `count`
     of rows that were walked, and says whether `more` is left.
@@ -67,7 +67,7 @@ class MigrateRows:
 MigrationCommand = LowerVersion | MigrateRows
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LedgerRow:
     """A migration that a group has applied, or has begun to."""
 
@@ -89,7 +89,7 @@ class LedgerRow:
         return self.stage is MigrationStage.DONE and self.backward == backward
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ledger:
     version: int
     index: LogIndex
@@ -100,17 +100,17 @@ class Ledger:
         return next((row for row in self.rows if row.number == number), None)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetLedger(Query[Ledger]):
     """Asks for the group's active version and its migrations, in their order."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RowCount:
     rows: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CountRows(Query[RowCount]):
     """Asks how many rows the tables have together. One that does not exist has none."""
 

@@ -9,10 +9,11 @@ Hazard: a statement may depend on the group's rows alone. It must not ask for th
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import LiteralString
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.migrations import Description, Kind, Scope, checksum_of
 
 GROUP_SCOPES = (Scope.CONTROL, Scope.SHARD, Scope.AUDIT)
@@ -21,7 +22,7 @@ ROWS = "{rows}"
 _TOKEN = re.compile(r"""--[^\n]*|'[^']*'|"[^"]*"|\w+|\S""", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Walk:
     """Goes over a table in the order of its primary key, a batch with each entry. A second pass verifies every row.
 
@@ -38,7 +39,7 @@ class Walk:
     """The condition that a row of the table needs no change."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Migration:
     """Raises InvariantViolation where the declaration contradicts itself."""
 

@@ -8,9 +8,10 @@ newer one refuses (Conflict meta.bucket_stale, retryable after a fresh look), a 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
 from dwd.meta.core.query import ShardQuery
@@ -37,7 +38,7 @@ DELETE_SEEN_VERSION = 9
 """The version of a shard from which on it knows DeleteSeen."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Precondition:
     """Etags without quotes; "*" = any. Refused: Conflict objects.precondition_failed, NotFound objects.no_such_key
     (If-Match where there is no object).
@@ -47,7 +48,7 @@ class Precondition:
     if_none_match: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PutObject:
     """Make (bucket, key) this object; what it was before goes to the collector. Exactly one source of bytes:
     `inline` (sealed; `size` is of the plain bytes), `blocks` (<= INLINE_BLOCKS_MAX) or `staged` (a list filled by
@@ -83,7 +84,7 @@ class PutObject:
     """With `member`, the one block is a bundle whose fragments name this key. Refused: Conflict meta.bundle_closed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StageBlocks:
     """Append blocks to a list that a later PutObject or PutPart (same bucket and key) takes over. `position` is the
     number of blocks staged before: it makes order certain. A list not touched for the abandonment time is collected.
@@ -100,7 +101,7 @@ class StageBlocks:
     """As in PutObject."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DropStaged:
     """Give up a staged list now (the client vanished). Receipt.existed."""
 
@@ -109,7 +110,7 @@ class DropStaged:
     staged: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteObject:
     """Receipt.existed: there was one (deleting nothing succeeds). Leaves a tombstone in the change feed. Where versions
     are kept it leaves a delete marker, whose name is Receipt.count, and no version goes.
@@ -123,7 +124,7 @@ class DeleteObject:
     era: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteSeen:
     """As DeleteObject, if the object still is what the proposer saw. Refused: Conflict meta.object_changed."""
 
@@ -135,7 +136,7 @@ class DeleteSeen:
     """ObjectRow.changed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopyInsideShard:
     """A new object sharing the source's blocks: of the same bucket, in this shard. `headers` None keeps the source's.
     `source_etag` is what the proposer saw: Conflict meta.source_changed otherwise. Source and target may be the same
@@ -167,7 +168,7 @@ class CopyInsideShard:
     era: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CreateUpload:
     """`upload` is a random id of UPLOAD_ID_CHARACTERS lower-case hex digits. Refused: AlreadyExists, Busy."""
 
@@ -182,7 +183,7 @@ class CreateUpload:
     """Of the object it becomes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PutPart:
     """Replaces the part of that number. `staged` is a random list id, always: blocks in it from StageBlocks come
     first, then `blocks`. Refused: NotFound objects.no_such_upload.
@@ -204,7 +205,7 @@ class PutPart:
     """As in PutObject."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChosenPart:
     """`checksum` is compared when not empty."""
 
@@ -213,7 +214,7 @@ class ChosenPart:
     checksum: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompleteUpload:
     """Flip the object to the chosen parts; headers come from the upload. Receipt.size, .existed (there was one), .count
     (the name of the new version). An upload that was completed with this etag answers as it did then.
@@ -236,7 +237,7 @@ class CompleteUpload:
     era: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AbortUpload:
     """Refused: NotFound objects.no_such_upload."""
 
@@ -245,7 +246,7 @@ class AbortUpload:
     upload: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ExpireAbandoned:
     """Up to `limit` lists untouched since `lists_before` and uploads since `uploads_before` go to the drain.
     Receipt.count, .more.
@@ -256,14 +257,14 @@ class ExpireAbandoned:
     limit: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Drain:
     """Take up to `limit` rows off what was deleted but was too large for one command. Receipt.count, .more."""
 
     limit: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TrimTombstones:
     """Forget deletions stamped before `before`, at most `limit`: cursors older than that must start over.
     Receipt.count, .more.
@@ -273,7 +274,7 @@ class TrimTombstones:
     limit: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdvanceBlocks:
     """These rows name `layout_epoch` from now on: it puts their fragments where they are already. Rows that changed
     meanwhile, or await repair, stay as they are. Receipt.count: rows changed. Refused: Conflict meta.layout_fenced.
@@ -283,7 +284,7 @@ class AdvanceBlocks:
     layout_epoch: LayoutEpoch
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReplaceBlock:
     """Compare-and-swap of a block for another of the same bytes, stored under another profile and so under an id of its
     own: whoever named `old` gets `new` from now on, and `old` goes to the collector. Repeatable. Refused: NotFound
@@ -294,21 +295,21 @@ class ReplaceBlock:
     new: StoredBlock
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FenceLayouts:
     """From now on no block row may begin to name a layout below `below`: Conflict meta.layout_fenced. Never lowered."""
 
     below: LayoutEpoch
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AckGc:
     """The fragments of these blocks are gone from every device. Receipt.count: rows removed."""
 
     blocks: tuple[BlockId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SealBucket:
     """Refuse writes under `bucket_epoch` or older. Receipt.count: objects and uploads that stand in the way;
     .more: another region has not heard of all deletions yet; .existed: conflicts are open.
@@ -318,7 +319,7 @@ class SealBucket:
     bucket_epoch: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UnsealBucket:
     """Accept writes of `bucket_epoch` or newer: after a deletion that was undone, and after any other change of the
     bucket that writers must know of.
@@ -328,12 +329,12 @@ class UnsealBucket:
     bucket_epoch: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HoldFence:
     """Changes nothing: sent under a job's lease, it shuts out the job's earlier runners from here on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SweepFences:
     """Refuses whatever runners of jobs in `over`, or below `below`, still send. Receipt.count: fences forgotten."""
 
@@ -346,7 +347,7 @@ class SweepFences:
 REPLACES_VERSION = 19
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteVersion:
     """Delete this version for good; the one before becomes the latest. Receipt.existed, .count: its name, .more: it was
     a delete marker. Refused: PermissionDenied objects.locked, unless `bypass` lets it pass governance.
@@ -360,7 +361,7 @@ class DeleteVersion:
     bypass: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LockVersion:
     """Lock a version until a time, or change that (`retention`), and hold it or not (`hold`); None leaves what is.
     Receipt.count: its name. Refused: NotFound objects.no_such_version; PermissionDenied objects.locked where the lock
@@ -380,7 +381,7 @@ class LockVersion:
     """Unless this is the present lock: Conflict meta.object_changed. It is set from REPLACES_VERSION of control on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DescribeObject:
     """Take these headers for those that the object had when it was `seen`. Receipt.count: its version. Refused:
     NotFound objects.no_such_key; Conflict meta.object_changed.
@@ -406,14 +407,14 @@ BATCH_MAX = 250
 """The versions that one command takes, and the blocks that it gives up: some ten milliseconds of the shard's thread."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NamedVersion:
     key: str
     version: int
     """A stamp, NULL_VERSION or CURRENT."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteVersions:
     """Deletes up to BATCH_MAX versions for good, in the order given. Receipt.count says how many went.
 
@@ -431,7 +432,7 @@ class DeleteVersions:
 # Commands that name bytes which are stored already.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SharePart:
     """Replaces the part of that number with `size` bytes from `offset` on of an object of the same bucket.
 
@@ -461,7 +462,7 @@ UPDATE_BLOCKS_VERSION = 14
 """The version of a shard from which on it knows UpdateBlocks."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpdateBlock:
     """Compare-and-swap of a block's place: repair says where its fragments are now. `made`: not later than when it
     began to write fragments that only the new row names; 0: it wrote none. Refused: NotFound meta.no_such_block
@@ -473,7 +474,7 @@ class UpdateBlock:
     made: Stamp = NEVER
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UpdateBlocks:
     """Makes the swaps in order, and stops before the first one that is refused. Receipt.count: swaps made."""
 
@@ -487,7 +488,7 @@ EXPIRED_MAX = BATCH_MAX
 """Versions that one command takes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Expired:
     """A version that is to go, if it still is what it was when that was decided."""
 
@@ -500,7 +501,7 @@ class Expired:
     """Versions of the key that were newer. 0: it is the latest."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ExpireVersions:
     """The latest version of a key goes as a client's deletion would make it go: behind a delete marker where versions
     are kept. Others, and a delete marker that is all its key has, are deleted for good. What changed meanwhile, has
@@ -513,7 +514,7 @@ class ExpireVersions:
     versions: tuple[Expired, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetCursor:
     """Note where a walk over the bucket's rows of this shard stands, for whoever goes on with it; empty: forget it.
     Receipt.existed. Refused: Busy meta.bucket_sealed.
@@ -527,7 +528,7 @@ class SetCursor:
 AgingCommand = ExpireVersions | SetCursor
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AgedVersion:
     """`noncurrent`: when another version took its place; 0: it is the latest. `newer`: versions of the key that are
     newer, `newer_objects` those of them that are neither the latest nor delete markers; of both some may be left out
@@ -541,7 +542,7 @@ class AgedVersion:
     alone: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AgedAnswer:
     """In order. `more`: go on behind (next_key, next_stamp)."""
 
@@ -552,7 +553,7 @@ class AgedAnswer:
     next_stamp: Stamp = NOW
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AgedVersions(ShardQuery[AgedAnswer]):
     """Versions that are what they are since before `before`: the latest since they were written, others since another
     one took their place. `kept` False: objects that have no other versions; True: the others, and delete markers. An
@@ -571,14 +572,14 @@ class AgedVersions(ShardQuery[AgedAnswer]):
     """If there are any, the answer may leave out versions whose headers hold none of them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CursorAnswer:
     """Empty: there is none."""
 
     value: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetCursor(ShardQuery[CursorAnswer]):
     bucket: str
     name: str
@@ -590,7 +591,7 @@ MOVED_MAX = 64
 """Versions that one command takes: it carries their headers."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Moved:
     """A version that gets another class, if it still is what it was when that was decided."""
 
@@ -603,7 +604,7 @@ class Moved:
     """What is said of it from now on: the class among the rest."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MoveVersions:
     """These versions are of another storage class from now on, and their blocks are due to be stored as it means; those
     that other objects share stay as they are. What changed meanwhile is left alone. At most MOVED_MAX. Receipt.count:
@@ -616,7 +617,7 @@ class MoveVersions:
     versions: tuple[Moved, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettleBlocks:
     """These blocks are stored as this class wants it. Receipt.count: how many were due; those that got another class
     meanwhile stay it.
@@ -629,7 +630,7 @@ class SettleBlocks:
 ClassCommand = MoveVersions | SettleBlocks
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueBlocksAnswer:
     """By id. `more`: pass the last id as `after`."""
 
@@ -637,7 +638,7 @@ class DueBlocksAnswer:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueBlocks(ShardQuery[DueBlocksAnswer]):
     """Blocks whose objects changed their class since they were stored."""
 
@@ -648,7 +649,7 @@ class DueBlocks(ShardQuery[DueBlocksAnswer]):
 # The commands and queries for blocks in remote tiers, and for temporary local copies of archived versions.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RestoreVersion:
     """Keep the version's blocks for `storage_class` from now on: for the standard one until the time given, when
     DueRestores names the version, or for its own again, with a time of 0. What changed meanwhile is left alone; `seen`
@@ -664,7 +665,7 @@ class RestoreVersion:
     until_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Restored:
     """A version that has a copy here until then, or below 0 a deferred move. `version` is its name."""
 
@@ -674,7 +675,7 @@ class Restored:
     until_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RestoresAnswer:
     """The copies that expired first, and when the next one expires (0 if there is none)."""
 
@@ -682,7 +683,7 @@ class RestoresAnswer:
     next_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueRestores(ShardQuery[RestoresAnswer]):
     """Asks for the versions whose temporary copies have expired."""
 
@@ -690,7 +691,7 @@ class DueRestores(ShardQuery[RestoresAnswer]):
     limit: int = 100
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SchemeUse:
     """Rows of the shard: `blocks` that objects have, and those `given_up` that are yet to be deleted."""
 
@@ -698,7 +699,7 @@ class SchemeUse:
     given_up: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetSchemeUse(ShardQuery[SchemeUse]):
     """How many blocks are stored under the scheme."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
@@ -17,7 +17,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Staged:
     """A leased list as it stands; `new` when its row is yet to be written."""
 

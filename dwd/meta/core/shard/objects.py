@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.notifications import Event
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
@@ -28,7 +29,7 @@ VERSION_COLUMNS = (
 """The same of the table `versions`, and what a version has besides."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Present:
     """An object as the commands see it."""
 
@@ -44,7 +45,7 @@ class Present:
     changed: LogIndex
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NewObject:
     """The row to be written. One of `inline`, `blocks` and `manifest` says where the bytes are."""
 

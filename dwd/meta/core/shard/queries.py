@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.units import MIB
 from dwd.base.versions import CURRENT
@@ -29,7 +30,7 @@ FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectAnswer:
     """`object` None: there is none. `inline` as stored (sealed). `blocks` are the first of the wanted range, in order,
     with `more` when the range goes on: ask GetBlocks with the row's manifest from where they end.
@@ -41,7 +42,7 @@ class ObjectAnswer:
     more: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HeadObject(ShardQuery[ObjectAnswer]):
     """The row alone."""
 
@@ -51,7 +52,7 @@ class HeadObject(ShardQuery[ObjectAnswer]):
     """A stamp, or as `dwd.base.versions` names them. With LATEST the answer may be a delete marker."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetObject(ShardQuery[ObjectAnswer]):
     """The row with inline bytes or up to `limit` blocks that cover the bytes from `offset` to `offset + length`
 
@@ -68,7 +69,7 @@ class GetObject(ShardQuery[ObjectAnswer]):
     """As in HeadObject."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlocksAnswer:
     """In order of offset."""
 
@@ -76,7 +77,7 @@ class BlocksAnswer:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetBlocks(ShardQuery[BlocksAnswer]):
     """More blocks of a manifest that an ObjectAnswer named. Raises NotFound meta.no_such_manifest: the object was
     replaced and its blocks are going.
@@ -90,7 +91,7 @@ class GetBlocks(ShardQuery[BlocksAnswer]):
     limit: int = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartBounds:
     """Bytes [offset, offset + size) of an object are its part. `checksum` is empty where none is known."""
 
@@ -101,12 +102,12 @@ class PartBounds:
     """Of the whole object; empty in answers of earlier daemons."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartBoundsAnswer:
     part: PartBounds | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetPartBounds(ShardQuery[PartBoundsAnswer]):
     """Where part `number` (from 1, in order of the parts) of a multipart object lies. None: no such part."""
 
@@ -116,7 +117,7 @@ class GetPartBounds(ShardQuery[PartBoundsAnswer]):
     version: int = CURRENT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectPart:
     """`checksum` is empty where none is known."""
 
@@ -124,7 +125,7 @@ class ObjectPart:
     checksum: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectPartsAnswer:
     """`parts` is empty of an object that was put whole."""
 
@@ -132,7 +133,7 @@ class ObjectPartsAnswer:
     parts: tuple[ObjectPart, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
     """An object, and its parts behind the first `after` ones."""
 
@@ -143,7 +144,7 @@ class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetPart(ShardQuery[ObjectAnswer]):
     """A part as if it were an object, with the blocks of `length` bytes from `offset` on."""
 
@@ -155,7 +156,7 @@ class GetPart(ShardQuery[ObjectAnswer]):
     offset: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListAnswer:
     """Both in UTF-8 byte order. `next_after` is the greatest of both when truncated: pass it as `after`."""
 
@@ -165,7 +166,7 @@ class ListAnswer:
     next_after: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListObjects(ShardQuery[ListAnswer]):
     """Objects and common prefixes greater than `after`, together at most `limit`."""
 
@@ -176,7 +177,7 @@ class ListObjects(ShardQuery[ListAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionsAnswer:
     """By key, newest first. `next_key` and `next_version` are where it ends: the next page goes on behind them."""
 
@@ -187,7 +188,7 @@ class VersionsAnswer:
     next_version: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListVersions(ShardQuery[VersionsAnswer]):
     """Versions, delete markers and common prefixes after (after_key, after_version), together at most `limit`. An
     `after_version` of 0 skips all of `after_key`.
@@ -201,13 +202,13 @@ class ListVersions(ShardQuery[VersionsAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UsageAnswer:
     buckets: tuple[Usage, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetUsage(ShardQuery[UsageAnswer]):
     """Of one bucket, or a page of all after `after` when `bucket` is empty."""
 
@@ -216,7 +217,7 @@ class GetUsage(ShardQuery[UsageAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Holding:
     """`blocks` stored under `profile`, each with so many fragments missing. `lent`: one lies on another device than its
     own.
@@ -228,7 +229,7 @@ class Holding:
     blocks: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HoldingsAnswer:
     """`counted` False: the group's version does not count them yet."""
 
@@ -236,25 +237,25 @@ class HoldingsAnswer:
     holdings: tuple[Holding, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetHoldings(ShardQuery[HoldingsAnswer]):
     """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets)."""
 
     bucket: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetCounts(ShardQuery[ShardCounts]):
     """For the status; O(buckets)."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GcAnswer:
     rows: tuple[GcRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GcPage(ShardQuery[GcAnswer]):
     """Blocks to collect that were given up before `before`, by block id after `after`."""
 
@@ -263,7 +264,7 @@ class GcPage(ShardQuery[GcAnswer]):
     limit: int = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockPageAnswer:
     """By (placement bits, id). `more`: pass the last id as `after`."""
 
@@ -271,7 +272,7 @@ class BlockPageAnswer:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RepairPage(ShardQuery[BlockPageAnswer]):
     """Blocks with hand-offs or missing fragments, or in another profile than wanted, after `after`."""
 
@@ -279,7 +280,7 @@ class RepairPage(ShardQuery[BlockPageAnswer]):
     limit: int = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlockPage(ShardQuery[BlockPageAnswer]):
     """Blocks whose 16 placement bits are in [first, last], after `after`."""
 
@@ -289,7 +290,7 @@ class BlockPage(ShardQuery[BlockPageAnswer]):
     limit: int = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketBlocksAnswer:
     """What a stretch of `scanned` rows holds of a bucket, by (placement bits, id). `more`: go on after `next_after`."""
 
@@ -299,7 +300,7 @@ class BucketBlocksAnswer:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
     """Blocks of one bucket among the next `scan` rows after `after`: no index serves this, a walk over all does."""
 
@@ -308,7 +309,7 @@ class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
     scan: int = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindBlocks(ShardQuery[BlockPageAnswer]):
     """Those of `blocks` that exist here, in the order asked. What is not answered is no block of this shard.
     Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX.
@@ -317,7 +318,7 @@ class FindBlocks(ShardQuery[BlockPageAnswer]):
     blocks: tuple[BlockId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlacedCount:
     """Blocks of one scheme whose partition has the (rank + 1)th of the devices asked for at `slot` of its list.
     `bytes` are the blocks'.
@@ -330,12 +331,12 @@ class PlacedCount:
     bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlacedCounts:
     counts: tuple[PlacedCount, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CountPlaced(ShardQuery[PlacedCounts]):
     """How many blocks of a layout have fragments on certain devices, counted where the rows are. `slots[r]` has a byte
     for each partition: the place in its list of the (r + 1)th of these devices, 255 when there are no more. Blocks
@@ -347,7 +348,7 @@ class CountPlaced(ShardQuery[PlacedCounts]):
     slots: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChangesAnswer:
     """In order of the log. `next_after` continues, also when nothing came. Until `more` is false, keys may be missing
     that changed before those that came: they changed again since, and come later.
@@ -358,7 +359,7 @@ class ChangesAnswer:
     more: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChangesPage(ShardQuery[ChangesAnswer]):
     """The change feed after log index `after`: the latest state of every key changed since. Raises Conflict
     meta.feed_truncated when deletions after `after` were forgotten: start over with a full listing, or go on with
@@ -370,7 +371,7 @@ class ChangesPage(ShardQuery[ChangesAnswer]):
     gaps: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FencesAnswer:
     """By job."""
 
@@ -378,7 +379,7 @@ class FencesAnswer:
     fences: tuple[Fence, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetFences(ShardQuery[FencesAnswer]):
     """The jobs that this shard remembers, but for those it knows to be over."""
 
@@ -386,12 +387,12 @@ class GetFences(ShardQuery[FencesAnswer]):
 # Questions to a shard about multipart uploads.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompletedAnswer:
     completed: CompletedRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindCompleted(ShardQuery[CompletedAnswer]):
     """What an upload became that was completed not long ago."""
 
@@ -400,19 +401,19 @@ class FindCompleted(ShardQuery[CompletedAnswer]):
     upload: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadAnswer:
     upload: UploadRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetUpload(ShardQuery[UploadAnswer]):
     bucket: str
     key: str
     upload: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadsAnswer:
     """Uploads by (key, initiated, upload), and common prefixes."""
 
@@ -421,7 +422,7 @@ class UploadsAnswer:
     truncated: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListUploads(ShardQuery[UploadsAnswer]):
     """Those after (after_key, after_upload); an empty `after_upload` skips all of `after_key`."""
 
@@ -433,7 +434,7 @@ class ListUploads(ShardQuery[UploadsAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartsAnswer:
     """`upload` None: there is no such upload."""
 
@@ -442,7 +443,7 @@ class PartsAnswer:
     truncated: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListParts(ShardQuery[PartsAnswer]):
     """Parts with a number greater than `after`."""
 

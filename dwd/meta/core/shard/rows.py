@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OwnedBlock:
     """A block and the (bucket, key) written beside its fragments: the key that first stored it, also after a copy."""
 
@@ -20,7 +21,7 @@ class OwnedBlock:
     """For which it is stored, where the question was about that; empty: the standard one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectRow:
     """An object without its bytes. `data` is what reads pass back to fetch them."""
 
@@ -48,7 +49,7 @@ class ObjectRow:
     lock: Lock = UNLOCKED
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UploadRow:
     bucket: str
     key: str
@@ -60,7 +61,7 @@ class UploadRow:
     """Of the object it becomes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CompletedRow:
     """An upload that was completed, and the object it became."""
 
@@ -74,7 +75,7 @@ class CompletedRow:
     stamp: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PartRow:
     number: int
     size: int
@@ -83,7 +84,7 @@ class PartRow:
     modified: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GcRow:
     """A block nobody refers to any more. Its fragments lie where its last row said."""
 
@@ -91,7 +92,7 @@ class GcRow:
     since: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlacedBlock:
     """An extent at its place: it covers [offset, end) of the object, the bytes from `within` of what was written as
     one: the object, or a part, whose salt comes along.
@@ -121,7 +122,7 @@ class PlacedBlock:
         return self.offset + (self.length or self.content.plain_length)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Change:
     """One item of the change feed: (bucket, key), or a version of it, took this state at `changed`. `stamp` is when it
     was written: what was only described anew since keeps it. A delete marker is `deleted` and has a `version`.
@@ -138,7 +139,7 @@ class Change:
     part_count: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Usage:
     """Exact counts of one bucket in this shard."""
 
@@ -152,7 +153,7 @@ class Usage:
     """What compression and encryption made of them, before they were coded into fragments."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Room:
     """The most that the bucket may hold in this shard after the command, all versions counted."""
 
@@ -160,7 +161,7 @@ class Room:
     objects: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EpochUse:
     """How many blocks, live or waiting for collection, still name a layout."""
 
@@ -168,7 +169,7 @@ class EpochUse:
     blocks: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardCounts:
     objects: int
     bytes: int

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, OBJECT_BYTES_MAX
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import (
@@ -43,7 +43,7 @@ UPLOADS_PER_KEY_MAX = 1_000
 _UPLOAD_ID = re.compile(r"[0-9a-f]{32}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Upload:
     headers: bytes
     sealing: bytes

@@ -19,10 +19,10 @@ Source: AWS, "How S3 Versioning works".
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import LiteralString
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.notifications import Event
 from dwd.base.versions import (
     CURRENT,
@@ -80,7 +80,7 @@ _COPY_DOWN = (
 _CURRENT = f"SELECT {objects.PRESENT}, modified FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Version:
     """A version as commands see it. `stored` False: `objects` alone has it."""
 

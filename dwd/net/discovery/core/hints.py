@@ -13,8 +13,8 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 
 LEADS_MAX = 3
@@ -27,7 +27,7 @@ member that lies does not use them up.
 """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Hint:
     """`address` is host:port. Of two hints of a node the one with the higher incarnation is newer."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import Hints
 
@@ -12,7 +12,7 @@ ASKED_MAX = 32
 """Places in one round; the rest follows in the next ones."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Candidate:
     """An address to try, and the node expected there. None accepts any node."""
 

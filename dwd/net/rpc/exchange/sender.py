@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.carrier import Message, Opened
 from dwd.net.rpc.exchange.core.outbox import Outbox
@@ -24,7 +24,7 @@ P = TypeVar("P")
 BACKOFF_SECONDS = (0.02, 0.05, 0.1, 0.2)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SenderLimits:
     """The limits of the send queue. Messages beyond them are dropped."""
 

@@ -21,6 +21,7 @@ import structlog
 from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import KIB
 from dwd.net.pki.credentials import Credential
@@ -55,7 +56,7 @@ POOR_PEERS, POOR_SECONDS = 3, 10.0
 _log = structlog.get_logger("dwd.rpc")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Route:
     """How a node is reached. The default is directly."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.versions import LockMode
 from dwd.meta.core.shard.rows import ObjectRow
@@ -21,7 +22,7 @@ class Phase(StrEnum):
     VERSIONS = "versions"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Progress:
     until: Stamp
     """What was written after this stamp stays."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.core.names import BUCKET_NAME, KEY
 
@@ -15,7 +15,7 @@ PACE_MAX = 100
 _ARGUMENTS = {EMPTY: frozenset({"bucket", "pace"}), DELETE: frozenset({"bucket", "pace", "prefix", "versions"})}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeleteSpec:
     bucket: str
     prefix: str

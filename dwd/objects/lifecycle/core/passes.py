@@ -10,9 +10,10 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.base.header_format import trace_of_tag
 from dwd.base.units import DAY_MS
 from dwd.objects.core.lifecycle_actions import Calendar
@@ -33,7 +34,7 @@ class Part(Enum):
     UPLOADS = "uploads"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Stretch:
     """Keys with a prefix, looked at in one way. Nothing is due for what became what it is after `before_ms`."""
 
@@ -42,7 +43,7 @@ class Stretch:
     before_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pass:
     """Where a pass stands: in its stretch number `stretch`, behind `key` and, of that key, `behind`."""
 

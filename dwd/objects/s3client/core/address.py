@@ -5,10 +5,11 @@ Source: AWS "Virtual hosting of buckets", "Amazon S3 endpoints and quotas".
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.encoding import encode
 
 AWS_REGION = "us-east-1"
@@ -17,7 +18,7 @@ _PORTS = {"https": 443, "http": 80}
 _URL_CHARACTERS_MAX = 255
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ServerAddress:
     """The address of an S3 server. `endpoint` is empty for AWS, whose host follows from the region."""
 

@@ -9,10 +9,10 @@ Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUp
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from urllib.parse import unquote_plus
 
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work, collect
 from dwd.objects.s3client.ports import RemoteObject, Undeleted
@@ -24,7 +24,7 @@ from dwd.objects.values import CompletedPart
 ROWS_A_PIECE = 200
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listing:
     """A page and where the next one begins: `token` is the server's word for it, `last` the last key shown."""
 
@@ -64,7 +64,7 @@ def read_listing(data: bytes) -> Work[Listing]:
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListedVersion:
     key: str
     version: str

@@ -9,7 +9,6 @@ Source: AWS "Error responses", "CopyObject" (on errors during the copy).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import (
     Busy,
@@ -22,6 +21,7 @@ from dwd.base.errors import (
     Unauthenticated,
     Unavailable,
 )
+from dwd.base.frozen import frozen
 from dwd.base.work import finish
 from dwd.objects.s3protocol.xml_read import Element, parse_document, texts_of
 
@@ -88,7 +88,7 @@ _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull",
 """With these a server says that it has no room. The error then has the field `full`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Refusal:
     """`region`: where the server says that the bucket is; empty where it says nothing of it."""
 

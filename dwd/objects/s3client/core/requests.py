@@ -10,8 +10,9 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3protocol.dates import basic
 from dwd.objects.s3protocol.encoding import encode
@@ -26,7 +27,7 @@ from dwd.objects.s3protocol.signing import (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Keys:
     """What requests are signed with. A `session_token` comes with keys that run out."""
 
@@ -35,7 +36,7 @@ class Keys:
     session_token: str = field(default="", repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Request:
     """`key` empty: of the bucket itself. `headers` have lower-case names."""
 
@@ -52,7 +53,7 @@ class Request:
     """The server may send white space for minutes before its answer."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SignedRequest:
     """`url` is encoded and to be sent as it is."""
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MirrorStatus:
     """Times are Unix milliseconds, and 0 means not yet."""
 

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX
 from dwd.objects.transfer.core.open_upload import OpenUpload
 
@@ -19,7 +20,7 @@ UPLOADS_BYTES_MAX = CURSOR_BYTES_MAX // 4
 TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FailedObject:
     """An object that could not be synchronised, and the reason."""
 
@@ -27,7 +28,7 @@ class FailedObject:
     why: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SweepProgress:
     """Everything below `after` was looked at in this sweep. `copied`, `copied_bytes` and `deleted` count all sweeps."""
 

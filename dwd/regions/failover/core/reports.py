@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, stamp_ms
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.regions.failover.core.phi import PHI_SUSPECT
@@ -15,7 +16,7 @@ FRESH_MS = 30_000
 """An older report is no evidence."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Arrears:
     """What one region lacks of another."""
 
@@ -27,7 +28,7 @@ class Arrears:
     """From the oldest of these changes to the newest."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Observation:
     """How the reporter's last probe of `region` went, and what that region lacks of the reporter (None: not known)."""
 
@@ -46,7 +47,7 @@ class Observation:
         return self.phi < PHI_SUSPECT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionReport:
     """All that one region saw at one time."""
 
@@ -67,7 +68,7 @@ class RegionReport:
         return next((one for one in self.observations if one.region == region), None)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Outlook:
     """The newest report of each region. All its times are by one clock, on which it is `now_unix_ms`."""
 

@@ -12,12 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers, lowest_dot, next_dot, region_of
 from dwd.base.crdt.register import NO_DOT, Ruling, overwrite
 from dwd.base.errors import Conflict, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms, stamp_of
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import Pact, PactState
@@ -47,7 +48,7 @@ _PURGED = counter(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Purge:
     """Purges one bucket. The charter and the accounts of the peer have been merged before."""
 

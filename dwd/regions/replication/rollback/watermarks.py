@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import ClassVar
 
 import structlog
@@ -21,6 +21,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import SKEW_MS_MAX
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp, stamp_ms, stamp_of
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
@@ -43,7 +44,7 @@ UNNOTED_MS_MAX = 15_000
 _log = structlog.get_logger("dwd.geo")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Uptime:
     """A time in which the region ran on these disks, or on those that they stem from."""
 
@@ -51,7 +52,7 @@ class Uptime:
     until_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Watermark:
     """How far a region had come. `uptimes` are the latest ones, oldest first."""
 
@@ -84,7 +85,7 @@ class Watermark:
         return replace(self, uptimes=(*earlier, replace(latest, from_unix_ms=began))[-UPTIMES_MAX:])
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class WatermarkAnswer:
     """The highest watermark that the asker has told. `behind`: who answers is catching up with the asker."""
 
@@ -92,7 +93,7 @@ class WatermarkAnswer:
     behind: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TellWatermark(Ask[WatermarkAnswer]):
     """Has a region remember the asker's watermark. With number 0 it only asks."""
 
@@ -100,7 +101,7 @@ class TellWatermark(Ask[WatermarkAnswer]):
     watermark: Watermark
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Behind:
     """This region has to catch up with a peer. Once it is `purged`, it holds nothing that the peer has deleted."""
 

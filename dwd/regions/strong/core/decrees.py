@@ -7,12 +7,13 @@ Source: Rystsov 2018, "CASPaxos: replicated state machines without logs".
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.crdt.clock import next_dot, region_of, vector_of
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.strong.rows import VERDICTS_MAX, Decree, DraftVerdict, Fate, KeyVote
@@ -21,7 +22,7 @@ BALLOT_RANDOM_BITS = 12
 ANY = Precondition()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Motion:
     """Asks that a draft be judged. `etag` is None for a deletion; `seen` is the dot that the key must still have."""
 

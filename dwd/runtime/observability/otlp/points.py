@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import cast
 
 from opentelemetry.sdk.metrics import Exemplar
 from opentelemetry.sdk.metrics import export as otel
 
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.otlp.spans import SCOPE, resource_of
@@ -17,7 +17,7 @@ _NOT_KEPT = cast("float", None)
 """OTLP makes a histogram's least and greatest value optional, although the SDK's types do not."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Period:
     """Counters hold what happened between these two Unix times."""
 

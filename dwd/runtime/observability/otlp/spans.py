@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from itertools import islice
 from typing import Any
@@ -19,6 +19,7 @@ from opentelemetry.sdk.trace import ReadableSpan
 from opentelemetry.sdk.util.instrumentation import InstrumentationScope
 from opentelemetry.trace import SpanContext, SpanKind, Status, StatusCode, TraceFlags
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
 from dwd.runtime.observability.sampling import Kept
 
@@ -26,7 +27,7 @@ EXPORTED_SPANS_MAX = 1_024
 SCOPE = InstrumentationScope("dwd")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Place:
     """Where spans belong. Their times count from `origin_ns`. `is_entry` marks the first span of a process."""
 

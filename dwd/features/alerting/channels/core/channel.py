@@ -6,9 +6,10 @@ Hazard: channels are records of control. These types may only gain fields, and t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.matchers import Matcher, all_match
 from dwd.features.alerting.core.rule import Severity
 
@@ -30,7 +31,7 @@ class Kind(Enum):
         return self in {Kind.PAGERDUTY, Kind.OPSGENIE}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OpsGenieOptions:
     """The options specific to OpsGenie. `priorities` maps lower-case severity names to "P1" through "P5"."""
 
@@ -41,7 +42,7 @@ class OpsGenieOptions:
     heartbeat: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Mail:
     """What only e-mail has."""
 
@@ -50,7 +51,7 @@ class Mail:
     user: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Channel:
     """All that may be shown of a channel."""
 
@@ -77,7 +78,7 @@ class Channel:
         return severity in self.severities and all_match(self.matchers, labels)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Secrets:
     """What is sealed: the whole URL of a webhook, and a routing key, API key, signing key or password."""
 

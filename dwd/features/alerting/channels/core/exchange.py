@@ -8,10 +8,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC
 from email.utils import parsedate_to_datetime
 
+from dwd.base.frozen import frozen
 from dwd.base.redaction import REDACTED
 from dwd.features.alerting.channels.core.channel import Secrets
 from dwd.features.alerting.channels.core.message_text import fitted, one_line
@@ -28,7 +29,7 @@ _PASSING = frozenset({408, 409, 423, 425, 429})
 _TOKEN = re.compile(r"[\w+/=%-]{24,}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Answer:
     """What a vendor said. `body` is the beginning of it at most."""
 
@@ -45,7 +46,7 @@ class Answer:
         return document.get(name) if isinstance(document, dict) else None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Request:
     """A POST of JSON. `confirms` tells the vendor's own yes from any other 2xx, such as a proxy's page."""
 

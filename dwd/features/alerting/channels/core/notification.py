@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.rule import Severity
 
 
@@ -21,7 +22,7 @@ class Action(Enum):
     MESSAGE = "message"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AlertLine:
     """One of the alerts that a notification is about."""
 
@@ -31,7 +32,7 @@ class AlertLine:
     since_unix_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Attachment:
     """A file. E-mail and the generic webhook carry it; the other channels only name it."""
 
@@ -40,7 +41,7 @@ class Attachment:
     content: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Notification:
     """One message. All its texts are plain: each channel escapes them, and cuts them to its vendor's limits."""
 
@@ -73,7 +74,7 @@ class Delivered:
     """The vendor took the notification."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Retry:
     """The vendor may or may not have it, and another attempt can succeed. `reason` holds no secret."""
 
@@ -82,7 +83,7 @@ class Retry:
     """The least wait that the vendor asked for."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Refused:
     """No attempt can succeed until an operator changes something. `reason` holds no secret."""
 

@@ -13,9 +13,10 @@ Source: the modified z-score of Iglewicz and Hoaglin, "How to Detect and Handle 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from statistics import median
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
 from dwd.features.alerting.core.conditions.signal import SignalCondition, Unit
 from dwd.runtime.observability.query import Labels, Span
@@ -30,7 +31,7 @@ SPREAD_SHARE_MIN = 0.1
 EVERY_SECONDS = 300
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Score:
     expected: float
     seen: float
@@ -38,7 +39,7 @@ class Score:
     samples: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Anomaly(SignalCondition):
     """Holds of each series whose score is beyond `z`. A sample is the signal over its window.
 

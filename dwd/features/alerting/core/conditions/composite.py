@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import (
     Condition,
     ConditionResult,
@@ -92,7 +93,7 @@ class Incomplete:
         return str(self.first)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Absence:
     """Holds of each thing that is `expected` and has no series in the signal. Both have the same labels."""
 

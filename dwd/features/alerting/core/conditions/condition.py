@@ -11,6 +11,7 @@ from enum import Enum
 from functools import cached_property
 from typing import Protocol
 
+from dwd.base.frozen import frozen
 from dwd.runtime.observability.query import NOW, Labels, Query, Series, Span
 
 
@@ -21,7 +22,7 @@ class ConditionState(Enum):
     """It could not be judged. Such an alert neither fires nor is resolved."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Instance:
     """One thing of which a condition holds. The explanation is a whole sentence."""
 
@@ -30,7 +31,7 @@ class Instance:
     explanation: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MissingData:
     """Why the instances with these labels could not be evaluated. Without labels it applies to all instances."""
 
@@ -66,7 +67,7 @@ class Need:
     span: Span = NOW
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Readings:
     """The answers of the history, and whose numbers they may lack. Nodes go by their names."""
 

@@ -5,8 +5,9 @@ Source: the line is fitted by least squares, as Prometheus's `predict_linear` do
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.trends import SAMPLES_MIN, fall_per_second
 from dwd.base.units import DAY_SECONDS, format_time
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
@@ -16,7 +17,7 @@ from dwd.runtime.observability.query import Labels, Span
 EVERY_SECONDS = 600
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Forecast(SignalCondition):
     """Holds of each series that will reach 0 within so many seconds, if it goes on falling as it did in the span."""
 

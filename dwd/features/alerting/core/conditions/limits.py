@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, Need, Readings
 from dwd.features.alerting.core.conditions.signal import Signal, SignalCondition, Unit
 from dwd.runtime.observability.query import Labels
@@ -81,7 +82,7 @@ class Rate(SignalCondition):
         return str(Threshold(self.signal, Is.AT_LEAST, self.at_least))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Ratio:
     """Holds where `part` is a share of `whole` beyond the bound. A whole under `whole_min` is too little to alarm."""
 

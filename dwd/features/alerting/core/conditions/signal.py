@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import assert_never
 
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, DAYS_FROM, first_few, format_bytes, format_duration
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
 from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Series, Span
@@ -45,7 +46,7 @@ class Unit(Enum):
                 assert_never(self)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Signal:
     """`of_leader` says that only the leader of control reports the metric."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.features.alerting.channels.core.notification import Notification
 from dwd.features.alerting.engine.core.values import (
     Alert,
@@ -28,7 +29,7 @@ RESERVE_BYTES = 200 * 1024
 """It may write this much more for the first messages of new incidents."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EngineState:
     """Holds everything that is open. Resolved alerts and message bodies are stored apart, and read on demand."""
 
@@ -47,7 +48,7 @@ class EngineState:
         return max(unix_ms + self.head.offset_ms, self.head.steady_ms)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Tenure:
     """The period in which one leader evaluates. Within it, steady time follows only that node's monotonic clock."""
 

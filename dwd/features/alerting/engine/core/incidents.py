@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.features.alerting.channels.core.channel import Channel
 from dwd.features.alerting.channels.core.notification import Action, Notification
@@ -34,7 +35,7 @@ INCIDENT_BYTES = 800
 PIECE = 100
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AlertContext:
     """The inputs to the engine's decisions, other than its own state."""
 

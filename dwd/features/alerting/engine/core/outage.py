@@ -5,8 +5,9 @@ All nodes use one dedup key for it. Once control is back, each node that sent it
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.channels.core.notification import Action, Notification
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.engine.core import events, messages, outbox, states
@@ -17,7 +18,7 @@ from dwd.features.alerting.engine.core.values import Alert, State
 QUORUM_RULE = "ControlQuorumLost"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Outage:
     """What one node knows of a time without quorum. It is kept on its disk, because a restart often comes between."""
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.features.alerting.channels.core.notification import Action
 from dwd.features.alerting.core.matchers import Matcher
 from dwd.features.alerting.core.rule import Severity
@@ -30,7 +31,7 @@ class State(StrEnum):
     RESOLVED = "resolved"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Head:
     """Every change rewrites this record and names the revision that it expects. So changes happen one at a time."""
 
@@ -47,7 +48,7 @@ class Head:
     """When the last loss of control's quorum that is in the history ended."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Alert:
     """One rule's condition, holding for one set of labels. It gets its number when it fires."""
 
@@ -86,7 +87,7 @@ class Alert:
         return {**dict(self.labels), "rule": self.rule, "severity": self.severity.name.lower()}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Group:
     """What alerts must have in common to share an incident."""
 
@@ -98,7 +99,7 @@ class Group:
     labels: Labels = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Incident:
     """Alerts that are sent together, under one dedup key. It ends when the last of them is resolved."""
 
@@ -119,7 +120,7 @@ class Incident:
     resolved_by: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Delivery:
     """One message for one channel. The message is a record of its own, which all its deliveries share."""
 
@@ -152,7 +153,7 @@ class Delivery:
         return self.channel, self.dedup_key
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Silence:
     """Mutes the alerts that fit all its matchers. That of a node's maintenance has no number, and is not kept here."""
 
@@ -172,13 +173,13 @@ class Silence:
         return self.starts_unix_ms <= unix_ms < self.ends_unix_ms
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Step:
     after_seconds: int = 0
     channels: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Policy:
     """Says who is told of which alerts, and when."""
 
@@ -189,7 +190,7 @@ class Policy:
     group_by: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RuleOverride:
     """An operator's changes to a rule. None keeps the built-in value."""
 
@@ -202,7 +203,7 @@ class RuleOverride:
     threshold: float | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Posted:
     """Remembers that a report went into the outbox, so that it does so once."""
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.formats.audit.events import AuditEvent
 from dwd.base.formats.audit.records import GENESIS, Record
+from dwd.base.frozen import frozen
 
 MATCHED = ("user", "bucket", "action", "outcome", "address", "request_id", "kind", "credential")
 """The fields that a query compares with those of an act."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Head:
     """How far the trail reaches."""
 
@@ -26,7 +25,7 @@ class Head:
     """The last record that a signed root covers."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FormerKey:
     """A key that has signed the trail, and was replaced."""
 
@@ -36,7 +35,7 @@ class FormerKey:
     """Its signature of a later root is a forgery. This is None for a moment during the rotation."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Query:
     """Selects the records whose acts equal it in every text that is not empty."""
 
@@ -61,7 +60,7 @@ class Query:
         return same and event.target.startswith(self.target_prefix)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     records: tuple[Record, ...]
     cursor: int

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.limits import reserve_of
 from dwd.base.units import format_bytes
 
@@ -21,7 +21,7 @@ class Limit(IntEnum):
     EVERYBODY = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Usage:
     """The bytes of one node's replica, and of the file system below it."""
 
@@ -32,7 +32,7 @@ class Usage:
     total: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Shortage:
     """What one node lacks. `voters` is the number of the trail's voters as that node knows it."""
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP
 from dwd.meta.core.audit.commands import VERSION
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecorderStatus:
     exists: bool = True
     """The cluster has an audit log. It has none until all nodes run a release that supports it."""

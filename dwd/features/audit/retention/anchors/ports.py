@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
 
 from dwd.base.formats.audit.roots import Root
+from dwd.base.frozen import frozen
 from dwd.features.audit.retention.settings import YEARS_MIN
 from dwd.meta.records import numbered
 
@@ -22,7 +22,7 @@ class AnchorKind(StrEnum):
     TIMESTAMP = "timestamp"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AnchorRow:
     kind: AnchorKind
     place: str

@@ -7,11 +7,11 @@ comes to hold a root of a rewritten trail.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.roots import Root
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
 from dwd.features.audit.recording.ports import AuditReader
@@ -24,7 +24,7 @@ from dwd.regions.membership.ports import Ask, Links
 ROOTS_A_REQUEST = 200
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AnchoredRoot:
     """The newest root that a region holds of the asker's trail. The number is 0 while it holds none."""
 
@@ -32,7 +32,7 @@ class AnchoredRoot:
     digest: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AnchorRoots(Ask[AnchoredRoot]):
     """Offers consecutive roots, as JSON. Without any it only asks."""
 
@@ -40,7 +40,7 @@ class AnchorRoots(Ask[AnchoredRoot]):
     restarts: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionAnchor:
     """Implements `Anchor`."""
 

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.lines import root_line
 from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import read_anchor
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId
 from dwd.base.units import years_seconds
 from dwd.features.audit.retention.anchors.ports import Position, file_stem, log_name
@@ -23,7 +24,7 @@ from dwd.objects.transfer.remotes import Remotes
 RELOCK_PAGE = 20
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoteAnchor:
     """Implements `Anchor`. `locked_until` returns the end of the lock on an object that is written now."""
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from dataclasses import dataclass
 
 from cryptography import x509
 from yarl import URL
@@ -16,6 +15,7 @@ from yarl import URL
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import read_anchor
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, file_stem
 from dwd.features.audit.retention.archive import Archive
@@ -26,7 +26,7 @@ REACH = EgressPolicy(networks=PRIVATE)
 """Plain HTTP is usual here, and does no harm: the request is a digest, and the answer is signed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TimestampAnchor:
     """Implements `Anchor`. `folder` is its place in the vault."""
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 from ipaddress import ip_network
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
 from dwd.base.validation.names import NAME
 
 NETWORKS_MAX = 16
@@ -32,7 +33,7 @@ OVER_SYSLOG = frozenset({SinkKind.SYSLOG, SinkKind.CEF})
 _PORTS = {SinkKind.SPLUNK: 8088, SinkKind.ELASTIC: 9200, SinkKind.SYSLOG: 6514, SinkKind.CEF: 6514}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Cursor:
     """How far a sink has got."""
 
@@ -49,7 +50,7 @@ class Cursor:
         return replace(self, failure="", failing_since_ms=0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sink:
     name: str
     kind: SinkKind
@@ -70,7 +71,7 @@ class Sink:
         return not self.security_only or event.kind not in {Kind.READ, Kind.WRITE} or event.outcome is Outcome.REFUSED
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Receipt:
     """What became of some events. Without a `failure` the sink has them all."""
 

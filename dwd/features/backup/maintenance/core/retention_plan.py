@@ -8,15 +8,15 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.retention import Retention
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RetentionPlan:
     """`reasons` lists every backup that is kept. Those in `bases` also keep the archive that follows them."""
 

@@ -9,8 +9,8 @@ A pack is named by the digest of its table. The table's context is the path; a b
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import damaged
 from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, RepositoryKey, body_of
@@ -26,7 +26,7 @@ BLOB_CONTEXT = b"blob\0"
 _TABLE_AT = len(HEAD) + 4
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BlobPlace:
     """Says where the box of a blob lies."""
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.repository.core.rows import Row, encode_row, join_fields, sort_key, split_fields
@@ -24,7 +24,7 @@ _SEGMENT = re.compile(f"archive/{_POLICY}/{_NUMBER}/{_NUMBER}/{_NUMBER}-{_NUMBER
 _CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Segment:
     """Holds a shard's history behind the position `after`, up to and including the position `last`.
 
@@ -45,7 +45,7 @@ class Segment:
         return f"{folder}{self.last:016x}-{self.watermark:016x}-{self.after:016x}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ControlEntry:
     """Holds control as it was from `stamp` on. `previous` is the stamp of the entry before it, or 0."""
 

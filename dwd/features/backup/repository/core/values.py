@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import Scope
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Recipient:
     """Somebody who can open the repository. `escrow` marks an identity that is kept offline."""
 
@@ -18,7 +18,7 @@ class Recipient:
     wrapped: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Config:
     """Says which cluster writes the repository and who opens it. Each change makes the next generation."""
 
@@ -33,7 +33,7 @@ class Config:
         return numbered("config", self.generation)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     """Describes a file of rows. `first` and `last` are sort keys. `closed` says that it ends at a boundary."""
 
@@ -50,7 +50,7 @@ class Page:
     """So many bytes of each of its packs are needed for it. Release 1.1 does not say."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Tree:
     """All pages of one state, in order."""
 
@@ -71,7 +71,7 @@ class Tree:
         return level[0].hex()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardPosition:
     """Says that a backup holds the history of a shard, or with 0 of all, up to and including `position`."""
 
@@ -79,7 +79,7 @@ class ShardPosition:
     position: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ArchiveEnd:
     """Says that the policy's archive under `hold` was written at least up to `stamp`."""
 
@@ -87,7 +87,7 @@ class ArchiveEnd:
     stamp: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Manifest:
     """One backup. `tree` and `control` are paths. `previous` is the SHA-256 of the manifest numbered one less."""
 
@@ -122,7 +122,7 @@ class Manifest:
         return numbered("manifests", self.number)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Stub:
     """Stands in the chain for a manifest that was pruned. `digest` is the SHA-256 of that manifest's file."""
 
@@ -135,7 +135,7 @@ class Stub:
         return numbered("stubs", self.number)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Window:
     """Every stamp from `first` to `last`, both included, can be restored."""
 
@@ -145,7 +145,7 @@ class Window:
     last: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Gap:
     """No stamp between `after` and `before` can be restored."""
 

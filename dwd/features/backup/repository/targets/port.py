@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.errors import DwError, NoSpace
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 
 FILE_BYTES_MAX = 512 * MIB
@@ -17,7 +17,7 @@ def is_full(error: DwError) -> bool:
     return isinstance(error, NoSpace) and "file" in error.fields
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StoredFile:
     """A file in a listing. `modified_unix_ms` is by the target's clock, which may be wrong."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.versions import DISPLACED, DRAFTED, LATEST, NULL_VERSION, UNLOCKED, Versioning, is_displaced
@@ -20,7 +21,7 @@ ROW_BYTES = 512
 PART_BYTES = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Item:
     """A saved version and its place in the cluster."""
 

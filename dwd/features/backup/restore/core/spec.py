@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_ms, stamp_of
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
@@ -31,7 +31,7 @@ class VersionChoice(StrEnum):
     NONE = "none"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RestoreSpec:
     """What is to be restored, and where. Keys under the prefix of `scope` go under the prefix of `target`."""
 

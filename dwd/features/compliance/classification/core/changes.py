@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.classification import REGULATED, Classification, DataClass, Hold, Label, Retention, lowers
+from dwd.base.frozen import frozen
 from dwd.base.remarks import kept_remark
 from dwd.base.units import DAY_SECONDS, format_period
 from dwd.meta.core.control.protections.entries import united
@@ -20,7 +21,7 @@ RETENTION_YEARS_MAX = 100
 TAG_CHARACTERS_MAX = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Selector:
     """The objects that a label is for. Raises InvalidArgument."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.classification import Classes, Classification, DataClass, lowers, parse_class, strictest
+from dwd.base.frozen import frozen
 from dwd.features.compliance.classification.core.changes import Selector, check_reason
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.bulk_delete.core.spec import PACE_DEFAULT, DeleteSpec
@@ -17,7 +17,7 @@ KIND = "class.dispose"
 _ARGUMENTS = frozenset({"bucket", "prefix", "class", "reason"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Disposal:
     place: DeleteSpec
     data_class: DataClass | None

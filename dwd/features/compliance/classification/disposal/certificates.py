@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
 from dwd.base.formats.signed_reports import with_awaited_signature
+from dwd.base.frozen import frozen
 from dwd.base.reports.bodies import json_body
 from dwd.meta.core.fencing import Fence
 from dwd.meta.records import RecordBackend, Records
@@ -24,7 +24,7 @@ class Signer(Protocol):
     async def public_key(self) -> bytes: ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Statement:
     """The content of a certificate. It names no object, since a key can be as secret as its content."""
 
@@ -50,7 +50,7 @@ class Statement:
     remains: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Certificate:
     """`text` is the statement as signed JSON."""
 

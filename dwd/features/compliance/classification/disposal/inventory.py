@@ -15,6 +15,7 @@ from itertools import compress
 from dwd.base.blocks import lies_in_depot
 from dwd.base.errors import Busy, Conflict, NotFound
 from dwd.base.formats.classification import CLASSIFICATION, Classification
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.features.compliance.classification.disposal.arguments import Disposal
 from dwd.features.compliance.classification.disposal.erasure import can_rewrite, find_names
@@ -36,7 +37,7 @@ OWNERS_MAX = 100
 LOOKS_AT_ONCE = 8
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Inventory:
     """It is taken page by page. `key` and `version` say how far that is."""
 
@@ -77,7 +78,7 @@ class Inventory:
     """Noted names that something else referred to when the bundles were rewritten."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Noted:
     blocks: tuple[bytes, ...]
     tagged: tuple[bytes, ...] = ()

@@ -8,13 +8,14 @@ one of its key.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from dwd.base import subjects
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.classification import VERSION, Classification
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_instant
@@ -48,7 +49,7 @@ STEPS = ("take stock", "delete", "rewrite and collect blocks", "compact and cert
 MARKERS_AT_ONCE = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DisposalKind:
     """Implements `JobKind`. `backups` says which backups may hold what was written to a place since a time."""
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.formats.compliance import PURPOSE_HEADER, CheckFinding, CheckId, Scope
+from dwd.base.frozen import frozen
 from dwd.features.compliance.enforcement.checks.buckets import sample_of
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.grants import EMERGENCY_SECONDS_MAX, REVIEW_MS, Purpose
@@ -21,7 +22,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.s3client.core.requests import Request
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccessChecks:
     """`lockout_trial` counts the failures of one key apart from all others, and forgets them afterwards."""
 

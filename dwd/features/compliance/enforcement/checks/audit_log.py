@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.formats.audit.events import AuditEvent
 from dwd.base.formats.compliance import REFUSAL, CheckFinding, CheckId, Framework, NotRefused, Scope, State
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.audit.recording.core.queries import Query
@@ -31,7 +31,7 @@ from dwd.objects.s3client.core.requests import Request as S3Request
 SKEW_MS = 60_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AuditChecks:
     view: ControlView
     clock: Clock

@@ -9,13 +9,14 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.card_numbers import is_card_number
 from dwd.base.errors import DwError, InvalidArgument, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.formats.classification import Classification, DataClass, Hold, Label
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, stamp_of
 from dwd.features.compliance.classification.disposal.arguments import read_disposal
 from dwd.features.compliance.classification.disposal.job import require_no_hold
@@ -39,7 +40,7 @@ _NEVER = Precondition(if_match=("canary",))
 _GOT_THROUGH = frozenset({"objects.no_such_key", "objects.precondition_failed"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClassChecks:
     view: ControlView
     objects: Context

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.slo.objectives import Indicator
 from dwd.base.units import DAY_MS
@@ -28,7 +27,7 @@ BACKUP_DAYS_MAX = 31
 DRILL_DAYS_MAX = 366
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ContinuityChecks:
     dr: DrContext
     clock: Clock

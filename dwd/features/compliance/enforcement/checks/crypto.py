@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,6 +11,7 @@ from dwd.base.clock import Clock
 from dwd.base.crypto_policy import AGE_DAYS_MAX, TLS_SUITES
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope
+from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, Stamp
 from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, RENEWALS, Age, KeyAges
 from dwd.features.compliance.enforcement.checks.classes import refusal
@@ -29,7 +29,7 @@ _WEAK_SIGNATURES = violation(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CryptoChecks:
     """`signature_v2` is true if this node accepts that version even under a framework."""
 

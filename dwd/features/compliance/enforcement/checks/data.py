@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.checks.access import read
@@ -26,7 +26,7 @@ _AFTER_THE_BODY = frozenset({"s3.bad_digest", "objects.precondition_failed", "ob
 _NOT_ITS_MD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DataChecks:
     view: ControlView
     objects: Context

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.control.rows import SettingRow
 from dwd.meta.core.control.settings.commands import SettingsHistory
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Value:
     text: str
     changed: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Baseline:
     """The settings as they should be at one version, by key."""
 

@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from dwd.base.escaping import shell_word
 from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS, first_few
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.net.middleware.request import OF_OBJECTS, Effect
@@ -50,7 +51,7 @@ EFFECTS = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Holder:
     """The one person who has an access key or a token. `purpose` holds for requests that state none."""
 
@@ -60,7 +61,7 @@ class Holder:
     since_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Review:
     justified: bool
     note: str
@@ -68,7 +69,7 @@ class Review:
     at_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Grant:
     """Lets a person work with the keys under a prefix. Break-glass access is one too, with a reason and a review."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.formats.compliance import CheckId, Scope, State
+from dwd.base.frozen import frozen
 
 CONFIRM_MS = 55_000
 """A sheet that has not changed is written again after so long, as proof that somebody still looks."""
@@ -17,7 +18,7 @@ NOT_ENABLED = "the framework was not enabled"
 _RANKS = {state: rank for rank, state in enumerate(State)}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StatePeriod:
     """A period in which a check had one state for one reason. A `gap` is a period without an assessment."""
 
@@ -28,7 +29,7 @@ class StatePeriod:
     gap: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CheckStatus:
     """The current status of a check. `proof` describes the refusal in its last self-test, run at `tested_ms`."""
 
@@ -42,14 +43,14 @@ class CheckStatus:
     tested_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Mark:
     check: CheckId
     state: State
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """How the checks of one scope stood from a time on. Without marks, either nobody looked or it was disabled."""
 
@@ -58,7 +59,7 @@ class Entry:
     gap: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScopeStatus:
     """The status of all checks of one scope, and when it was last confirmed."""
 

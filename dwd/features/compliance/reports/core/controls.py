@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Control:
     """One paragraph of a framework. A control without checks is wholly the user's."""
 
@@ -30,7 +31,7 @@ class Control:
     """What dwd has that helps, although no check attests it."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Catalogue:
     framework: Framework
     standard: str
@@ -38,7 +39,7 @@ class Catalogue:
     controls: tuple[Control, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Implementation:
     """Where a check lives: the modules that enforce it, the tests of those, and the names of its evidence."""
 
@@ -47,7 +48,7 @@ class Implementation:
     evidence: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Evidence:
     """Something that an assessor can look at. `path` is its file or folder in an evidence package.
 
@@ -62,7 +63,7 @@ class Evidence:
     """The report of one bucket samples only the records of that bucket."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Library:
     """Everything that the files hold."""
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from itertools import groupby
 
 from dwd.base.formats.compliance import Framework, State, state_words
+from dwd.base.frozen import frozen
 from dwd.base.reports.sheet import Section, Sheet
 from dwd.base.units import counted, format_time, percent_down, time_left
 from dwd.features.compliance.reports.core.report import (
@@ -34,7 +34,7 @@ _MEANING = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Form:
     """`head` names the columns of the controls, and `to_complete` the lines that people fill in."""
 

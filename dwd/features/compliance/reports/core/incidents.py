@@ -6,9 +6,10 @@ Invariants: a note is never changed or removed. An incident is closed only with 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.remarks import kept_remark, without_secrets
 from dwd.base.units import first_few
 
@@ -22,7 +23,7 @@ SUBJECTS_MAX = 32
 """With these limits the story of an incident fits one record."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Incident:
     id: str
     title: str
@@ -36,7 +37,7 @@ class Incident:
     cause: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TimelineEntry:
     """An entry of the timeline: a person's note, or a copy of the event with the id `event`."""
 
@@ -46,7 +47,7 @@ class TimelineEntry:
     event: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Timeline:
     """An incident's notes, and copies of its events, which expire. `about` lists their subjects, such as alerts."""
 
@@ -59,7 +60,7 @@ class Timeline:
         return sorted((*self.events, *self.notes), key=lambda moment: moment.unix_ms)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Change:
     """What somebody says of an incident. Empty fields leave it as it is."""
 

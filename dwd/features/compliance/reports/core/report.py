@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.compliance import CheckId, Framework, State
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS, format_time
 from dwd.features.compliance.reports.core.controls import Control
 
@@ -13,7 +12,7 @@ DAYS_DEFAULT = 90
 NOTICE = "This is input for an assessor. It is no attestation, certification or opinion."
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Period:
     """It includes its beginning, and not its end."""
 
@@ -31,7 +30,7 @@ class Period:
         return f"{format_time(self.from_unix_ms)} to {format_time(self.to_unix_ms)}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Lapse:
     """A time in which a check was violated or not assessed."""
 
@@ -40,7 +39,7 @@ class Lapse:
     why: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Status:
     """How a check or a control stands at one moment."""
 
@@ -49,7 +48,7 @@ class Status:
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PeriodResult:
     """The result of a check or a compliance control over a period. `state` is its worst state in that period."""
 
@@ -58,7 +57,7 @@ class PeriodResult:
     violations: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CheckResult:
     """`proof` is what its last self-test was refused. `course` and `exceptions` need a period."""
 
@@ -74,14 +73,14 @@ class CheckResult:
     exceptions_omitted: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ControlResult:
     control: Control
     status: Status
     course: PeriodResult | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sample:
     """A remark about the samples has the time 0."""
 
@@ -89,7 +88,7 @@ class Sample:
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EvidenceResult:
     """`samples` are the newest of the period. Without any, there is no such evidence."""
 
@@ -100,7 +99,7 @@ class EvidenceResult:
     samples: tuple[Sample, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Assessment:
     """All controls of a framework. `scope` says in words where the framework is enabled now."""
 
@@ -113,7 +112,7 @@ class Assessment:
     evidence: tuple[EvidenceResult, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Origin:
     """Who had a report or a package made, when, and by which cluster."""
 
@@ -123,7 +122,7 @@ class Origin:
     made_unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Report:
     """The statuses are those at the end of the period. `gaps` are the times in which nobody looked at some check."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
 from dwd.base.formats.compliance import CheckFinding, State
+from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 from dwd.features.compliance.enforcement.core.catalogue import violation
 
@@ -36,7 +36,7 @@ class Stage(StrEnum):
     CANCELLED = "cancelled"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """The access of one holder: "operator/NAME", "user/NAME", "token/ID" or EVERYONE.
 
@@ -61,7 +61,7 @@ class Entry:
         return self.holder.partition("/")[2]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Review:
     id: str
     stage: Stage = Stage.OPEN

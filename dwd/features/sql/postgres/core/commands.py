@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.postgres.core.settings import SETTINGS
 
 TOKENS_MAX = 64
@@ -57,7 +57,7 @@ class Verb(StrEnum):
     """Pools release all advisory locks whenever they take a connection back. A session never holds one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Command:
     verb: Verb
     name: str = ""

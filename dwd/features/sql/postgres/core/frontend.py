@@ -12,10 +12,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TypeAlias
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import PARAMETERS_MAX
@@ -30,25 +31,25 @@ _CANCEL, _SSL, _GSS = 80877102, 80877103, 80877104
 _LENGTH, _SHORT, _SIGNED = struct.Struct("!I"), struct.Struct("!H"), struct.Struct("!i")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EncryptionRequest:
     tls: bool
     """Otherwise it asks for GSSAPI."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CancelRequest:
     key: bytes = field(repr=False)
     """The process id and the secret, as BackendKeyData gave them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Startup:
     minor_version: int
     parameters: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Frame:
     """A message whose body has not been looked at."""
 
@@ -56,12 +57,12 @@ class Frame:
     body: bytes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Query:
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Parse:
     name: str
     text: str
@@ -69,7 +70,7 @@ class Parse:
     """The types of the first parameters. 0 leaves one open."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Bind:
     """In both lists of formats, no entry means text, and one entry counts for all."""
 
@@ -80,20 +81,20 @@ class Bind:
     binary_columns: tuple[bool, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Describe:
     is_portal: bool
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Execute:
     portal: str
     rows_max: int
     """0 means all."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Close:
     is_portal: bool
     name: str

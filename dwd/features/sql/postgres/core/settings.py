@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 from dwd.features.sql.core.errors import Failure
 
@@ -23,7 +23,7 @@ _OPTION = re.compile(r"\s*(?:-c\s*|--)([\w.-]+)=((?:[^\s\\]|\\.)*)\s*")
 _OPTIONS = re.compile(rf"(?>{_OPTION.pattern})*+\s*")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SessionSetting:
     name: str
     default: str

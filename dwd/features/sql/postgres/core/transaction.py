@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.postgres.core.settings import accepted, known
 
@@ -20,7 +20,7 @@ class Status(Enum):
     FAILED = b"E"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Values:
     current: Mapping[str, str]
     lasting: Mapping[str, str]

@@ -6,7 +6,8 @@ Source: the catalogue pg_type of PostgreSQL 15. Clients have these numbers built
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from dwd.base.frozen import frozen
 
 EPOCH_DAYS = 10_957
 """Binary dates and timestamps count from 2000-01-01, which is so many days after 1970-01-01."""
@@ -18,7 +19,7 @@ _LIST = re.compile(r"(.+)\[\d*\]", re.DOTALL)
 _NESTED = ("STRUCT", "MAP(", "UNION(", "TUPLE", "VARIANT")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PgType:
     name: str
     """As pg_type has it, such as "int8" or "_int8"."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 
 Document = dict[str, Any]
@@ -33,7 +33,7 @@ class Resource(Enum):
         return self._pattern.format(namespace=namespace, name=name)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StatefulSet:
     name: str
     resource_version: str
@@ -50,7 +50,7 @@ class StatefulSet:
         return f"{self.repository}:{release}"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Pod:
     uid: str
     release: Release

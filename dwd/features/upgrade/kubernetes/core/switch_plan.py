@@ -8,15 +8,15 @@ strategy OnDelete, and its last step restores the rolling strategy (ADR 0171).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import NotFound, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.features.upgrade.kubernetes.core.objects import DAEMON, PREPARE, Document, Pod, StatefulSet
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Switch:
     changes: Document | None
     """The patch for the StatefulSet, or None if it needs no change."""

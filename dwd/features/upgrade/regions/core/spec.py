@@ -8,8 +8,8 @@ approve   comma-separated weights that need an approval, or "none"
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import DAY_SECONDS
@@ -22,7 +22,7 @@ GATES = "5,50"
 _OWN = frozenset({"regions", "hold", "approve"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RolloutSpec:
     target: str
     regions: tuple[str, ...]

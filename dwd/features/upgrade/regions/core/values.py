@@ -5,9 +5,10 @@ Hazard: these are records (`dwd.meta.records`), which daemons of two releases re
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
+from dwd.base.frozen import frozen
 from dwd.features.upgrade.core.values import Phase
 
 REGIONS = "upgrade.regions"
@@ -31,14 +32,14 @@ class RegionStage(StrEnum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Approval:
     percent: int
     by: str
     unix_ms: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionStep:
     """One region's part of the upgrade."""
 
@@ -56,7 +57,7 @@ class RegionStep:
     """Why it failed, or which SLO it missed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionalRollout:
     """One upgrade of several regions. `legs` has a step for each region, in upgrade order."""
 
@@ -71,7 +72,7 @@ class RegionalRollout:
         return replace(self, legs=tuple(leg if one.region == leg.region else one for one in self.legs))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Warrant:
     """Names the job that asks a region, and its lease. A region refuses a runner once it has heard a later one."""
 
@@ -80,7 +81,7 @@ class Warrant:
     epoch: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Claim:
     """Which job steers this region, and what it has ordered."""
 
@@ -97,7 +98,7 @@ class Claim:
     """It is kept, so that a late request of the same job is refused."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Consent:
     """What this region's operators let other regions do, and what is being done."""
 
@@ -113,7 +114,7 @@ class Consent:
         return None if self.claim is None or self.claim.ended else self.claim
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RegionProgress:
     """How a claimed region stands."""
 

@@ -14,11 +14,12 @@ Hazard: the activation record is a file that supervisors of two releases read. I
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from typing import assert_never
 
 from dwd.base import backoff
+from dwd.base.frozen import frozen
 
 STRIKES_MAX = 3
 PAUSE_SECONDS_FIRST = 0.2
@@ -31,7 +32,7 @@ class ActivationStatus(StrEnum):
     SETTLED = "settled"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ActivationRecord:
     release: str
     previous: str = ""

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import Corrupt, PermissionDenied, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release
 from dwd.base.signatures import is_signed
@@ -21,21 +21,21 @@ _PURPOSE = b"dwd slot manifest\n"
 _WHEEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+!-]{0,240}\.whl")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Wheel:
     name: str
     size_bytes: int
     sha256: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Manifest:
     format: int = FORMAT
     release: str
     wheels: tuple[Wheel, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class _Head:
     """What manifests of all formats have."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.query import Query
 
 PAGE_MAX = 1_000
@@ -16,7 +16,7 @@ class Severity(IntEnum):
     """Something failed or went away."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Cause:
     """Names the latest event that is `about` a subject (empty: any) and of one of the `kinds` (none: any).
 
@@ -28,7 +28,7 @@ class Cause:
     within_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecordEvent:
     """Adds an event to the history. Receipt.count: its number; Receipt.existed: one with this `key` is there already.
 
@@ -50,7 +50,7 @@ class RecordEvent:
     """Makes it safe to record again. A job needs none: it records one event of a kind about the same subjects."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EventRow:
     """One event. Numbers rise by one in the order of control's log; `cause` is a lower number, or 0."""
 
@@ -64,7 +64,7 @@ class EventRow:
     by: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EventsAnswer:
     """`events` are in their order. `oldest` and `newest` are the ends of the whole history, 0 while it is empty."""
 
@@ -74,7 +74,7 @@ class EventsAnswer:
     newest: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListEvents(Query[EventsAnswer]):
     """Asks for the first events that fit every condition, or with `latest` for the last ones."""
 
@@ -92,7 +92,7 @@ class ListEvents(Query[EventsAnswer]):
     limit: int = PAGE_MAX
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EventAnswer:
     """`causes` lead up to the event, the first cause first. `effects` follow from it, directly or not, in order."""
 
@@ -102,7 +102,7 @@ class EventAnswer:
     more_effects: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetEvent(Query[EventAnswer]):
     """Asks for one event with its causes and effects."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.formats.classification import ALL_BUCKETS, CLASSIFICATION, RECORDS_VERSION, Classification
 from dwd.base.formats.compliance import Framework
+from dwd.base.frozen import frozen
 from dwd.base.settings.frameworks import scope_of
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import SetBucketDocument
@@ -19,7 +20,7 @@ from dwd.meta.core.control.state import Control
 from dwd.meta.core.tx import At, Reader, has_version
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Classified:
     """The classification of a name before a command."""
 
@@ -29,7 +30,7 @@ class Classified:
     """The command names what it replaces. Any other command, such as one of a restore, can only add."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Switched:
     """A framework that a command enables or disables."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.query import Query
 
@@ -11,7 +12,7 @@ ABSENT = 0
 """The revision of a record that does not exist."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecordRow:
     """One record. Its revision is the log index of its last change; `sealed` is its secret, if it has one."""
 
@@ -21,7 +22,7 @@ class RecordRow:
     sealed: bytes = field(default=b"", repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetRecord:
     """Keeps a record; an empty body removes it. `expected` is the revision that it must have, and `sealed` None leaves
     its secret as it is. Refused: Conflict meta.record_changed; InvalidArgument; Busy.
@@ -33,7 +34,7 @@ class SetRecord:
     sealed: bytes | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetRecords:
     """Changes several records and adds events to the history, all or nothing. Refused: as any of its parts would be;
     InvalidArgument meta.record_twice.
@@ -43,13 +44,13 @@ class SetRecords:
     events: tuple[RecordEvent, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RecordsAnswer:
     records: tuple[RecordRow, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListRecords(Query[RecordsAnswer]):
     """Asks for a page of the records whose paths begin with `prefix`, in their order."""
 

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
 from dwd.base.crdt.notes import Notes
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.query import Query
 
 MERGE_BUCKETS_VERSION = 19
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class LearnCharter:
     """Stores a decided federation config, unless a later one is stored. The first one creates accounts for the users,
     keys and buckets, except in a witness region. Refused: Conflict federation.other.
@@ -27,7 +28,7 @@ class LearnCharter:
     """Unless 0, the command acts only while this revision is here, and may then name another federation."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VoteOnCharter:
     """Promises a ballot for what follows `revision`, or with a `proposal` accepts that. It does nothing where a higher
     ballot was promised, or the charter is of another revision.
@@ -38,7 +39,7 @@ class VoteOnCharter:
     proposal: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CharterRow:
     """This region's federation config and its votes on the next one. All fields are empty outside a federation."""
 
@@ -50,7 +51,7 @@ class CharterRow:
     proposal: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetCharter(Query[CharterRow]):
     """Asks for the federation config."""
 
@@ -63,7 +64,7 @@ class AccountKind(IntEnum):
     BUCKET = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Account:
     """All that regions share of a user, an access key or a bucket. Buckets of one name differ in `identity`."""
 
@@ -73,7 +74,7 @@ class Account:
     notes: Notes = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MergeAccount:
     """Merges an account, and makes the rows say the same as far as they can. Refused: InvalidArgument; Busy
     meta.keyring_stale; Conflict federation.no_accounts.
@@ -86,7 +87,7 @@ class MergeAccount:
     """For a bucket that is new here."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReviveBucket:
     """Takes the deletion of a bucket back in all regions, because it holds objects here."""
 
@@ -94,7 +95,7 @@ class ReviveBucket:
     identity: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MergeBuckets:
     """Makes the bucket `identity` a part of the bucket `into` of the same name, whose owner and settings stay.
     Refused: Conflict geo.no_clash.
@@ -105,7 +106,7 @@ class MergeBuckets:
     into: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccountsAnswer:
     """Each account has a box at the same place: the sealed secret of an access key, else nothing."""
 
@@ -115,7 +116,7 @@ class AccountsAnswer:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListAccounts(Query[AccountsAnswer]):
     """Asks for accounts that changed after a position: either the revocations, or the others."""
 
@@ -123,7 +124,7 @@ class ListAccounts(Query[AccountsAnswer]):
     revoked: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AccountsSummary:
     """`digest` is equal in regions whose accounts are. `unsettled` are some buckets whose rows do not say what their
     accounts do.
@@ -134,24 +135,24 @@ class AccountsSummary:
     unsettled: tuple[Account, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SumAccounts(Query[AccountsSummary]):
     """Asks for a summary of the accounts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeepOutlook:
     """Keeps what this region knows of the health of all regions. Only `dwd.regions.failover` reads the bytes."""
 
     outlook: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OutlookRow:
     outlook: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetOutlook(Query[OutlookRow]):
     """Asks for what KeepOutlook kept last."""
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.query import Query
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingEdit:
     """The text that a key is to have; an empty one removes the key."""
 
@@ -16,7 +15,7 @@ class SettingEdit:
     value: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChangeSettings:
     """Makes all edits or none, and keeps them as the next version. Receipt.count: the version afterwards.
     Refused: Conflict meta.settings_changed; NotFound (a node or bucket); InvalidArgument; Busy.
@@ -29,7 +28,7 @@ class ChangeSettings:
     """The version that the settings must have now. None: whichever they have."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingChangeRow:
     """What one version did to one key. An empty text means that the key was not set."""
 
@@ -42,7 +41,7 @@ class SettingChangeRow:
     reason: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettingsHistory:
     """The newest version, 0 before the first change; and the changes that are kept, the newest first."""
 
@@ -50,6 +49,6 @@ class SettingsHistory:
     changes: tuple[SettingChangeRow, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetSettingsHistory(Query[SettingsHistory]):
     version_only: bool = False

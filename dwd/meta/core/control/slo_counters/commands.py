@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.query import Query
 
 MINUTE = 60
@@ -20,14 +20,14 @@ class Dimension(IntEnum):
     CODE = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallyCause:
     dimension: Dimension
     name: str
     bad: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallyCell:
     """What one sender counted of one series in the minute from `start`.
 
@@ -46,7 +46,7 @@ class TallyCell:
     causes: tuple[TallyCause, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AddTallies:
     """Adds a batch. A stream numbers its batches from 1 on, and sends them in that order.
 
@@ -58,7 +58,7 @@ class AddTallies:
     cells: tuple[TallyCell, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallySpan:
     """The rows of one width that begin at `start` or later, and before `end`."""
 
@@ -67,7 +67,7 @@ class TallySpan:
     end: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallySum:
     total: int = 0
     bad: int = 0
@@ -75,7 +75,7 @@ class TallySum:
     excluded_bad: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SeriesSums:
     """`since` is the first minute of which anything is kept, or 0. `sums` has one element for each span."""
 
@@ -83,12 +83,12 @@ class SeriesSums:
     sums: tuple[TallySum, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallySumsAnswer:
     series: tuple[SeriesSums, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SumTallies(Query[TallySumsAnswer]):
     """Asks for the sums of each of these series over each of these spans."""
 
@@ -96,7 +96,7 @@ class SumTallies(Query[TallySumsAnswer]):
     spans: tuple[TallySpan, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallyRow:
     """A quarter of an hour. `first_bad` and `last_bad` are the starts of minutes, or 0 where nothing was bad."""
 
@@ -107,7 +107,7 @@ class TallyRow:
     last_bad: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TallyRowsAnswer:
     """`rows` are in the order of time, and `causes` the largest first. Neither includes maintenance."""
 
@@ -115,7 +115,7 @@ class TallyRowsAnswer:
     causes: tuple[TallyCause, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListTallies(Query[TallyRowsAnswer]):
     """Asks for the quarters of one series, and for so many `causes` of each dimension."""
 

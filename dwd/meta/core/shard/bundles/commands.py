@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -16,7 +15,7 @@ BUNDLE_CLOSED = "meta.bundle_closed"
 """Refuses a member whose bundle was given up, or whose shard knows no bundles yet. It needs a block of its own."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MoveMembers:
     """Says that these members lie in the new block `stored` from now on, whose fragments name `key` as their owner.
 
@@ -35,7 +34,7 @@ class MoveMembers:
     """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OwnedMember:
     """A member, the key that stored it, and the storage class for which it is to leave its bundle, if any."""
 
@@ -44,7 +43,7 @@ class OwnedMember:
     storage_class: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BundleRow:
     """A bundle with its living members in order. `name` is the id that its block had first."""
 
@@ -55,19 +54,19 @@ class BundleRow:
     """Other shards use members, and find them by the key of `owned`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BundleAnswer:
     bundle: BundleRow | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindBundle(ShardQuery[BundleAnswer]):
     """Asks for the bundle that this block is."""
 
     block: BlockId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NextDueBundle(ShardQuery[BundleAnswer]):
     """Asks for the oldest bundle behind `after` that is less than half alive, or that a member is to leave."""
 
@@ -76,12 +75,12 @@ class NextDueBundle(ShardQuery[BundleAnswer]):
     """Asks instead for one of this bucket that has any dead byte. That raises Busy while a split is being trimmed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NamesAnswer:
     names: tuple[BlockId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindNames(ShardQuery[NamesAnswer]):
     """Asks for the names of those of these blocks and members that exist here. Each is given by its id or its name.
 

@@ -6,8 +6,9 @@ shard gets a stamp at or below it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.rows import Content
@@ -17,7 +18,7 @@ HISTORY_LOST = "meta.history_lost"
 """The code of the Conflict that says that a hold is missing, broken, or trimmed too far."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetHold:
     """Keeps the changes of a scope from now on; an empty bucket stands for all. A hold that exists gets the new bound.
     Refused: Conflict HISTORY_LOST where that is broken or has another scope; InvalidArgument.
@@ -29,7 +30,7 @@ class SetHold:
     bytes_max: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TrimHistory:
     """Deletes the changes up to and including a stamp. If Receipt.more is set, send the command again."""
 
@@ -37,7 +38,7 @@ class TrimHistory:
     through: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ReleaseHold:
     """Breaks a hold and deletes it with its changelog. If Receipt.more is set, send the command again."""
 
@@ -47,7 +48,7 @@ class ReleaseHold:
 HistoryCommand = SetHold | TrimHistory | ReleaseHold
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionImage:
     """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks tells.
 
@@ -66,7 +67,7 @@ class VersionImage:
     manifest: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ImagesAnswer:
     images: tuple[VersionImage, ...]
     more: bool
@@ -74,7 +75,7 @@ class ImagesAnswer:
     """The place of the last image among the changes of its command."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScanVersions(ShardQuery[ImagesAnswer]):
     """Asks for a page of a bucket's versions, markers and conflict records, ascending by key and then by name."""
 
@@ -85,7 +86,7 @@ class ScanVersions(ShardQuery[ImagesAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HistoryPage(ShardQuery[ImagesAnswer]):
     """Asks for a page of the changes with stamps in (after, through], oldest first. With `after_number` it begins
     among the changes of the stamp `after`. Raises Conflict HISTORY_LOST.
@@ -98,7 +99,7 @@ class HistoryPage(ShardQuery[ImagesAnswer]):
     limit: int = 1_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HoldRow:
     """A hold. Unless it is broken, it has every change after `since`. `oldest` and `newest` are 0 without any."""
 
@@ -113,7 +114,7 @@ class HoldRow:
     newest: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class HoldsAnswer:
     """The holds of a shard, and the stamp of the last entry that it has applied."""
 
@@ -121,7 +122,7 @@ class HoldsAnswer:
     stamp: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetHolds(ShardQuery[HoldsAnswer]):
     """Asks for all holds."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.meta.core.query import ShardQuery
 
 ROWS_MAX = 16_384
@@ -34,7 +34,7 @@ class ObjectFact(IntEnum):
     """The headers in their stored form."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ObjectColumns:
     """`columns` are in the order of the facts. With `more`, the next page goes on at `first` and `below`."""
 
@@ -45,7 +45,7 @@ class ObjectColumns:
     below: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScanObjects(ShardQuery[ObjectColumns]):
     """Asks for the objects of a bucket whose keys lie from `first` up to, but without, `end`."""
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.query import ShardQuery
 
@@ -11,7 +10,7 @@ PAGE_MAX = 1_000
 """No command removes more events, and no answer has more rows."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetSubscription:
     """Gives the shard the notification rules of a bucket, unless it has those of a later `revision` of control."""
 
@@ -21,7 +20,7 @@ class SetSubscription:
     rules: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class RemoveEvents:
     """Removes the oldest events of a queue, up to and including (position, key). Receipt.count says how many."""
 
@@ -32,7 +31,7 @@ class RemoveEvents:
     limit: int = PAGE_MAX
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Subscription:
     """The shard has recorded the bucket's events since that entry. `digest` is the SHA-256 of the rules."""
 
@@ -43,21 +42,21 @@ class Subscription:
     since_stamp: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SubscriptionsPage:
     """Is sorted by bucket. More may follow a page of PAGE_MAX."""
 
     subscriptions: tuple[Subscription, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListSubscriptions(ShardQuery[SubscriptionsPage]):
     """Asks for the buckets whose events the shard records."""
 
     after: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EventQueue:
     """While a shard trims, the sums include the events of its sibling."""
 
@@ -67,14 +66,14 @@ class EventQueue:
     size_bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QueuesPage:
     """Is sorted by bucket and webhook. More may follow a page of PAGE_MAX."""
 
     queues: tuple[EventQueue, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListQueues(ShardQuery[QueuesPage]):
     """Asks for the queues that have events."""
 
@@ -82,7 +81,7 @@ class ListQueues(ShardQuery[QueuesPage]):
     after_webhook: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QueuedEvent:
     """`dwd.meta.core.shard.outbox.rows` decodes the `details`."""
 
@@ -92,7 +91,7 @@ class QueuedEvent:
     details: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QueueHead:
     """Has the oldest event first."""
 
@@ -100,7 +99,7 @@ class QueueHead:
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PeekQueue(ShardQuery[QueueHead]):
     """Asks for the oldest events of a queue."""
 

@@ -4,10 +4,11 @@ geo.not_shared until ShareBucket has been applied.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.strong_buckets import Pact
 from dwd.base.versions import Versioning
@@ -20,7 +21,7 @@ STEP_ROWS = 400
 DROP_COPIES_VERSION = 19
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SetWriteGate:
     """Makes the shard refuse this region's writes with the message `refusal`, or accept them if that is empty. It has
     no effect if the shard follows a later revision of the federation config.
@@ -32,7 +33,7 @@ class SetWriteGate:
     """The configs of strong buckets. These buckets accept only drafts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShareBucket:
     """Starts to record the bucket's writes, and to replicate them to exactly `peers`. Refused: Conflict
     geo.other_bucket until an earlier bucket of that name has been removed by ForgetBucket.
@@ -53,7 +54,7 @@ class ShareBucket:
     """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ForgetBucket:
     """Deletes a batch of a deleted bucket's entries and conflict records. Receipt.more is set if others remain."""
 
@@ -61,14 +62,14 @@ class ForgetBucket:
     created: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdoptVersions:
     """Creates entries for a batch of versions that predate replication. Receipt.more is set if others remain."""
 
     bucket: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CollectTombstones:
     """Forgets some tombstones that every region has acknowledged and that are older than `before`. Receipt.count."""
 
@@ -76,7 +77,7 @@ class CollectTombstones:
     before: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Copy:
     """An entry as it was when it was compared."""
 
@@ -88,7 +89,7 @@ class Copy:
     """With this, a withdrawn object becomes a conflict record."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DropCopies:
     """Removes entries with their versions, unless they have changed or are owed to a region. Receipt.count."""
 
@@ -96,7 +97,7 @@ class DropCopies:
     copies: tuple[Copy, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdvanceFeed:
     """The region has all entries in (`after`, `until`] but `owed`. Refused: Conflict geo.cursor_moved."""
 
@@ -107,7 +108,7 @@ class AdvanceFeed:
     owed: tuple[Debt, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SettleDebts:
     """Updates a region's retry queue: the region has received `paid`, and still lacks `owed`."""
 
@@ -117,7 +118,7 @@ class SettleDebts:
     owed: tuple[Debt, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StageRemote:
     """Appends a block to a version that arrives from another region, at byte `within` of its list number `part`.
     Refused: Busy geo.piece_misplaced where the list has another length.
@@ -135,7 +136,7 @@ class StageRemote:
     storage_class: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MergeRemote:
     """Merges what another region holds in a slot. The bytes are `inline`, one `block`, or were staged.
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
 from dwd.meta.core.query import ShardQuery
@@ -31,7 +32,7 @@ class Keep(IntEnum):
     MERGED = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictRecord:
     """A conflicting version and its key's current version. `current_row` is None if the key has no version."""
 
@@ -71,7 +72,7 @@ class ConflictRecord:
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictDecision:
     """Who closed a record, and how."""
 
@@ -86,7 +87,7 @@ class ConflictDecision:
     """0 for a deletion that was long past."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MergedObject:
     """What a merge hook made of both sides. Without a `block`, its bytes are inline."""
 
@@ -96,7 +97,7 @@ class MergedObject:
     block: StoredBlock | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CloseConflict:
     """Closes the record of the write `dot`, and writes what is kept of it, in one step.
 
@@ -125,13 +126,13 @@ class CloseConflict:
     room: Room | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictsAnswer:
     records: tuple[ConflictRecord, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictsPage(ShardQuery[ConflictsAnswer]):
     """Asks for records by key, the latest write of each key first, behind that of `after_key` and `after_dot`."""
 
@@ -142,29 +143,29 @@ class ConflictsPage(ShardQuery[ConflictsAnswer]):
     limit: int = RECORDS_PAGE_MAX
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictCount:
     bucket: str
     records: int
     bytes: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ConflictCountsAnswer:
     buckets: tuple[ConflictCount, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CountConflicts(ShardQuery[ConflictCountsAnswer]):
     """Asks which buckets have open records, and how many."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DecisionsAnswer:
     decisions: tuple[ConflictDecision, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetDecisions(ShardQuery[DecisionsAnswer]):
     """Asks for the decisions that the shard remembers of a bucket."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
@@ -14,13 +14,13 @@ PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SharesAnswer:
     shares: tuple[Share, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListShares(ShardQuery[SharesAnswer]):
     """Asks for a page of shared buckets by name, or for `bucket` alone."""
 
@@ -28,7 +28,7 @@ class ListShares(ShardQuery[SharesAnswer]):
     bucket: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FeedAnswer:
     parcels: tuple[Parcel, ...]
     until: Stamp
@@ -37,7 +37,7 @@ class FeedAnswer:
     """The position up to which earlier rules may have left entries out."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FeedPage(ShardQuery[FeedAnswer]):
     """Asks for entries that changed after a position, but for those that `region` sent. What was made here and has no
     blocks comes with its content.
@@ -48,7 +48,7 @@ class FeedPage(ShardQuery[FeedAnswer]):
     after: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DebtsAnswer:
     """Items of the retry queue, each with its current entry at the same index."""
 
@@ -56,7 +56,7 @@ class DebtsAnswer:
     entries: tuple[SharedEntry, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DueDebts(ShardQuery[DebtsAnswer]):
     """Asks for the items of a region's retry queue that have been due longest."""
 
@@ -67,14 +67,14 @@ class DueDebts(ShardQuery[DebtsAnswer]):
     limit: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EntriesAnswer:
     entries: tuple[SharedEntry, ...]
     horizon: int = 0
     """For FindEntries, the position of the newest tombstone that the shard has collected of the bucket."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindEntries(ShardQuery[EntriesAnswer]):
     """Asks for the entries of those slots that have one."""
 
@@ -82,7 +82,7 @@ class FindEntries(ShardQuery[EntriesAnswer]):
     slots: tuple[Slot, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindRelatives(ShardQuery[EntriesAnswer]):
     """Asks for living versions of a key: the null version, the oldest, two from `rank` on, and the newest."""
 
@@ -91,7 +91,7 @@ class FindRelatives(ShardQuery[EntriesAnswer]):
     rank: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyStateAnswer:
     ready: bool
     """The shard shares the bucket under that identity, and each of its versions has an entry."""
@@ -103,7 +103,7 @@ class KeyStateAnswer:
     """The position of the newest tombstone of the bucket that the shard has collected."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetKeyState(ShardQuery[KeyStateAnswer]):
     """Asks for entries of a key: the null version, `version`, and a page of those named `floor` or higher. A floor of 0
     stands for the newest version that is not deleted. Conflict records are left out.
@@ -116,7 +116,7 @@ class GetKeyState(ShardQuery[KeyStateAnswer]):
     floor: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DeliveryAnswer:
     dot: int = 0
     """`Register.dated`; 0 where the slot has no entry."""
@@ -128,7 +128,7 @@ class DeliveryAnswer:
     """The fingerprints of the filters that the feeds go by, in the order of their regions."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetDelivery(ShardQuery[DeliveryAnswer]):
     """Asks which regions have acknowledged what a slot holds, and which have refused it."""
 
@@ -136,12 +136,12 @@ class GetDelivery(ShardQuery[DeliveryAnswer]):
     slot: Slot
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ParcelAnswer:
     parcel: Parcel | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetParcel(ShardQuery[ParcelAnswer]):
     """Asks for an entry with its content, and up to PARCEL_BLOCKS_MAX blocks from byte `offset` on."""
 
@@ -150,12 +150,12 @@ class GetParcel(ShardQuery[ParcelAnswer]):
     offset: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ArrivedAnswer:
     offset: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetArrived(ShardQuery[ArrivedAnswer]):
     """Asks up to which byte a version from another region is staged without a gap."""
 
@@ -165,12 +165,12 @@ class GetArrived(ShardQuery[ArrivedAnswer]):
     list_sizes: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class BacklogsAnswer:
     backlogs: tuple[Backlog, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetBacklogs(ShardQuery[BacklogsAnswer]):
     """Asks what each region lacks of a bucket. Regions that lack nothing are left out."""
 
@@ -189,7 +189,7 @@ class Delivery(IntEnum):
     PARKED = 2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TreeNode:
     """The root, a branch or a leaf (`dwd.base.crdt.merkle`)."""
 
@@ -198,7 +198,7 @@ class TreeNode:
     versions: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Sighting:
     """The fields of an entry that a comparison needs, with its delivery status for one other region."""
 
@@ -224,14 +224,14 @@ class Sighting:
         return self.dated, self.dot
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TreeAnswer:
     """Nodes without versions are left out."""
 
     nodes: tuple[TreeNode, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SumTree(ShardQuery[TreeAnswer]):
     """Asks for the leaves of `branches`, or without any for all branches. Refused: Unavailable geo.not_shared until
     the bucket is shared under this identity and all its versions have entries.
@@ -242,13 +242,13 @@ class SumTree(ShardQuery[TreeAnswer]):
     branches: tuple[int, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SightingsAnswer:
     sightings: tuple[Sighting, ...]
     more: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SurveyLeaves(ShardQuery[SightingsAnswer]):
     """Asks for a page of the entries in some leaves, by leaf, key and slot. Tombstones are among them."""
 
@@ -258,7 +258,7 @@ class SurveyLeaves(ShardQuery[SightingsAnswer]):
     after: Slot | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SurveyKey(ShardQuery[SightingsAnswer]):
     """Asks for a page of the entries of a key: first those that the region lacks, then the newest."""
 
@@ -267,7 +267,7 @@ class SurveyKey(ShardQuery[SightingsAnswer]):
     key: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SurveyFailures(ShardQuery[SightingsAnswer]):
     """Asks for a page of failed retries, by key and slot: either the dead letters (`parked`) or the others."""
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.crdt.register import Register
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.versions import UNLOCKED, Lock
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -13,7 +14,7 @@ HERE = RegionId(0)
 """The source of an entry that no other region sent."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Slot:
     """One version of a key. `name` is NULL_VERSION, a stamp, or that of a conflict record (`dwd.base.versions`)."""
 
@@ -21,7 +22,7 @@ class Slot:
     name: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SharedEntry:
     """The current state of a slot, and its position in the feed."""
 
@@ -34,7 +35,7 @@ class SharedEntry:
     source: RegionId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ContentPart:
     """One part of a multipart object."""
 
@@ -42,7 +43,7 @@ class ContentPart:
     checksum: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Content:
     """All that a region needs of a version besides its bytes."""
 
@@ -62,7 +63,7 @@ class Content:
         return tuple(part.size for part in self.parts) or (self.size,)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Parcel:
     """An entry with as much of its version as was asked for, all read in one transaction."""
 
@@ -81,7 +82,7 @@ class Parcel:
         return len(self.entry.slot.key.encode()) + notes + headers + len(self.inline or b"")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Debt:
     """An item of the retry queue: an entry that a region still lacks although the cursor has passed it."""
 
@@ -95,7 +96,7 @@ class Debt:
     """An operator wants it taken even though the region may have deleted it long ago."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Feed:
     """One region's progress in replicating a bucket. The times are those of the next retries, or None."""
 
@@ -107,7 +108,7 @@ class Feed:
     """The fingerprint of the filters that it goes by."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Share:
     """The replication state of a bucket in one shard."""
 
@@ -124,7 +125,7 @@ class Share:
     feeds: tuple[Feed, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Backlog:
     """What a region lacks of a bucket. `oldest` is the time of the first such change; `parked` are dead letters."""
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, NodeId
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -14,7 +13,7 @@ KEY_ELSEWHERE = "meta.key_elsewhere"
 """The code of the Conflict for a command whose second key went to another shard since it was made."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CloseShard:
     """Closes the shard for good: it answers all that follows with WrongShard, and no row changes any more.
 
@@ -26,28 +25,28 @@ class CloseShard:
     voters: tuple[NodeId, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CallOff:
     """Has the first parent refuse CloseShard for this resharding, however late that comes."""
 
     resharding: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class TrimShard:
     """Takes about `limit` rows of the sibling away. Receipt.count, .more."""
 
     limit: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EndClaims:
     """No other shard uses these names any more. Receipt.count: claims ended. Refused: Busy meta.shard_trimming."""
 
     names: tuple[BlockId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ForgetNames:
     """Forgets unused foreign names. Their claims have ended, or are some other shard's to end."""
 
@@ -57,7 +56,7 @@ class ForgetNames:
 ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ShardStanding:
     """How far a shard is with splits and merges. `trimmed` counts rows while it trims.
 
@@ -72,12 +71,12 @@ class ShardStanding:
     trimmed: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetShardStanding(ShardQuery[ShardStanding]):
     """The one question that a closed shard answers."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MedianAnswer:
     """`key` is the shard key of the middle one among `keys`; it is empty unless there are two."""
 
@@ -85,24 +84,24 @@ class MedianAnswer:
     key: bytes = b""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindMedian(ShardQuery[MedianAnswer]):
     """Asks where the keys that have objects are cut in halves. It goes over all of them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClaimedAnswer:
     blocks: tuple[PlacedBlock, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindClaimed(ShardQuery[ClaimedAnswer]):
     """Asks where the bytes of these names lie, in their order. Raises NotFound meta.no_such_manifest."""
 
     names: tuple[BlockId, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ForeignName:
     """The shard of (bucket, key) has the row."""
 
@@ -111,19 +110,19 @@ class ForeignName:
     key: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ForeignNames:
     names: tuple[ForeignName, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListUnusedNames(ShardQuery[ForeignNames]):
     """Asks for a page of the foreign names that nothing here uses any more. A shard that trims tells none."""
 
     after: BlockId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FindUsedNames(ShardQuery[ForeignNames]):
     """Asks which of these are foreign names in use here. Raises Busy meta.shard_trimming."""
 

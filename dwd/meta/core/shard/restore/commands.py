@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.query import ShardQuery
@@ -18,7 +19,7 @@ PLACEMENTS_MAX = 256
 """Ids of inline bytes are computed from this, so it never changes."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OpenVigil:
     """Starts to track the versions that others change under a bucket's prefix, or in all buckets. Idempotent."""
 
@@ -27,14 +28,14 @@ class OpenVigil:
     prefix: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CloseVigil:
     """Ends a tracker, and forgets some notes of trackers that have ended. Receipt.more: others are left."""
 
     job: JobId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class StageSaved:
     """Appends a block to a large version. The piece's dot comes from `staging_dot`. Refused as StageRemote is."""
 
@@ -42,7 +43,7 @@ class StageSaved:
     piece: StageRemote
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VersionPlacement:
     """A version for an empty slot. Its bytes are `inline`, one `block`, or were staged.
 
@@ -62,7 +63,7 @@ class VersionPlacement:
     repairs: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PlaceVersions:
     """Places versions, but none that is there already or that others changed meanwhile. The blocks of those go
     to the collector. Receipt.count: how many were placed.
@@ -77,7 +78,7 @@ class PlaceVersions:
     placements: tuple[VersionPlacement, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SoughtVersion:
     """A slot, or LATEST. Where the slot is empty, a version of the key with the stamp `modified` stands in for it."""
 
@@ -85,7 +86,7 @@ class SoughtVersion:
     modified: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InspectedVersion:
     """What a shard has where a version was sought."""
 
@@ -100,7 +101,7 @@ class InspectedVersion:
     """The first few."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InspectionAnswer:
     """Answers for as many of the first sought versions as fit a page. `watching`: the job has a tracker."""
 
@@ -109,7 +110,7 @@ class InspectionAnswer:
     noted: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class InspectVersions(ShardQuery[InspectionAnswer]):
     """With `whole`, inline bytes and blocks come too."""
 

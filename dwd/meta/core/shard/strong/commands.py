@@ -4,9 +4,8 @@ geo.strong_changing unless the shard has that pact.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.crdt.register import NO_DOT
+from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote, OldDraft, PactMark, PactMarks
@@ -17,7 +16,7 @@ COUNTED_VOTES_MAX = 10_000
 COUNT_VOTES_VERSION = 19
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CastVote:
     """Promises the ballot, or accepts `decree` under it. Receipt.existed: it did; .count: the highest promise.
 
@@ -33,7 +32,7 @@ class CastVote:
     draft: Stamp = NO_DOT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class EnactDecree:
     """Notes that the decree was chosen, and shows it to clients. Receipt.existed: it or a later one is shown; else its
     bytes are not here.
@@ -46,7 +45,7 @@ class EnactDecree:
     decree: Decree
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DropDraft:
     """Gives up a draft that was never put to the vote."""
 
@@ -55,7 +54,7 @@ class DropDraft:
     draft: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClearNews:
     """The region shows these ballots, or later ones."""
 
@@ -65,7 +64,7 @@ class ClearNews:
     news: tuple[KeyNews, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class AdoptVotes:
     """Takes over what another voter has, where that is later. `region` is this one."""
 
@@ -75,7 +74,7 @@ class AdoptVotes:
     votes: tuple[NamedVote, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class MarkPact:
     """Sets the mark to the index of this command."""
 
@@ -84,12 +83,12 @@ class MarkPact:
     mark: PactMark
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SweepPacts:
     """Takes away some of the rows that pacts have left behind."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetVote(ShardQuery[KeyVote]):
     """Asks for the voter's row of a key."""
 
@@ -98,14 +97,14 @@ class GetVote(ShardQuery[KeyVote]):
     era: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class VotesPage:
     """At most VOTES_MAX, by key. Only an empty page is the last."""
 
     votes: tuple[NamedVote, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListVotes(ShardQuery[VotesPage]):
     """Asks for the voter's rows."""
 
@@ -114,7 +113,7 @@ class ListVotes(ShardQuery[VotesPage]):
     after: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class UnusedVotesPage:
     """`last` is the key to go on after, and empty at the end of the shard."""
 
@@ -122,7 +121,7 @@ class UnusedVotesPage:
     last: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
     """Asks how many of the next COUNTED_VOTES_MAX rows name no object. It needs COUNT_VOTES_VERSION."""
 
@@ -131,7 +130,7 @@ class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
     after: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetPactMarks(ShardQuery[PactMarks]):
     """Asks what MarkPact has set."""
 
@@ -139,7 +138,7 @@ class GetPactMarks(ShardQuery[PactMarks]):
     era: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Footing:
     """What a proposer starts from: the object that is shown here, as a decree, and the log index of its row."""
 
@@ -151,7 +150,7 @@ class Footing:
     """None for a deletion."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetFooting(ShardQuery[Footing]):
     """Asks for the footing of a key, and for one of its drafts."""
 
@@ -161,14 +160,14 @@ class GetFooting(ShardQuery[Footing]):
     draft: Stamp = NO_DOT
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NewsPage:
     """At most NEWS_MAX, by key. More may follow a full page."""
 
     news: tuple[KeyNews, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ListNews(ShardQuery[NewsPage]):
     """Asks what this voter has accepted, and the region is not known to show."""
 
@@ -179,7 +178,7 @@ class ListNews(ShardQuery[NewsPage]):
     after: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class SiftNews(ShardQuery[NewsPage]):
     """Asks which of these this region does not show yet."""
 
@@ -188,7 +187,7 @@ class SiftNews(ShardQuery[NewsPage]):
     news: tuple[KeyNews, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PactChores:
     """Some old drafts of each pact, and whether SweepPacts has work."""
 
@@ -196,7 +195,7 @@ class PactChores:
     sweep: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class GetPactChores(ShardQuery[PactChores]):
     """Asks what is left to tidy. Drafts from `before` count as old."""
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
 
 from dwd.base.crdt.clock import Vector
 from dwd.base.crdt.register import NO_DOT
+from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 
 VERDICTS_MAX = 64
@@ -25,7 +25,7 @@ class Fate(IntEnum):
     NOT_AS_SEEN = 6
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DraftVerdict:
     """The fate of the draft of that dot."""
 
@@ -33,7 +33,7 @@ class DraftVerdict:
     fate: Fate
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Decree:
     """The state of one key. `dot` and `vector` are those of the register that shows it, alike in every region."""
 
@@ -57,7 +57,7 @@ class Decree:
         return draft <= self.floor or self.fate_of(draft) is not None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyVote:
     """What one voter has of one key. The numbers are ballots, and none is above the one before it."""
 
@@ -71,7 +71,7 @@ class KeyVote:
     decree: Decree = Decree()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class KeyNews:
     """A decree about the key was accepted under this ballot."""
 
@@ -79,7 +79,7 @@ class KeyNews:
     ballot: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class OldDraft:
     """A draft that has waited long for its verdict."""
 
@@ -88,7 +88,7 @@ class OldDraft:
     draft: Stamp
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NamedVote:
     """A voter's row with its key."""
 
@@ -109,7 +109,7 @@ class PactMark(IntEnum):
     """This holder has the objects from before the pact."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class PactMarks:
     """The log index at which each mark was last set, or 0."""
 

@@ -16,6 +16,7 @@ from enum import Enum
 from typing import Generic, Protocol, TypeVar
 
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, InvalidArgument, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.core.outbox import Outbox
@@ -35,7 +36,7 @@ class Waiter(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClientLimits:
     """The limits of one stream. Beyond the first two, callers get Busy. Beyond the third, requests wait."""
 

@@ -19,6 +19,7 @@ from enum import Enum
 from typing import Generic, TypeVar
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import MIB
 
@@ -26,7 +27,7 @@ R = TypeVar("R")
 A = TypeVar("A")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ServerLimits:
     """Bounds of one stream; past `requests_max` requests are refused, past `window_bytes` the peer is not read."""
 
