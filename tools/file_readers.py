@@ -18,9 +18,9 @@ ALLOWED = {
     "files of the kernel, of Kubernetes or of the package": """
         dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/api/console/rendering.py
         dwd/base/former_paths.py dwd/base/requirements.py dwd/features/compliance/reports/library.py
-        dwd/features/diagnosis/system.py dwd/features/drills/scratch/ dwd/features/runbooks/library.py
-        dwd/features/metrics/catalogue.py
-        dwd/features/upgrade/kubernetes/api.py dwd/meta/store/database.py dwd/node/gateway_workers/build.py dwd/runtime/
+        dwd/features/diagnosis/system.py dwd/features/drills/scratch/ dwd/features/metrics/catalogue.py
+        dwd/features/runbooks/library.py dwd/features/upgrade/kubernetes/api.py dwd/meta/store/database.py
+        dwd/node/gateway_workers/build.py dwd/runtime/
     """,
     "files that dwd or dwctl wrote for itself": """
         dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/blocks/devices/ dwd/features/backup/wiring.py
@@ -28,8 +28,8 @@ ALLOWED = {
         dwd/features/upgrade/offline/images.py dwd/features/upgrade/slots/examiner.py
         dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
         dwd/features/upgrade/slots/release_directory.py:locked dwd/features/upgrade/slots/release_directory.py:origin
-        dwd/net/pki/identity.py dwd/node/blocks/devices.py dwd/node/setup/initialise.py dwd/node/setup/join.py dwd/node/setup/pod.py
-        dwd/node/setup/quickstart.py dwd/node/data_dir/starts.py dwd/raft/snapshots/ dwd/testing/
+        dwd/net/pki/identity.py dwd/node/blocks/devices.py dwd/node/data_dir/starts.py dwd/node/setup/initialise.py
+        dwd/node/setup/join.py dwd/node/setup/pod.py dwd/node/setup/quickstart.py dwd/raft/snapshots/ dwd/testing/
     """,
 }
 """The folders, modules and functions that may, by their reason."""

@@ -572,104 +572,6 @@ groups:
       description: The sink is down, refuses its token, or takes events more slowly than they come. Whoever watches that sink does not see what happens. It is sent all of it once it is back.
       command: dwctl security siem list
       runbook: docs/how-to/send-the-trail-to-a-siem.md
-- name: 'dwd: audit trail'
-  rules:
-  - alert: AuditTrailBehind
-    expr: max by (cluster, node) (dwd_audit_behind_seconds) > 15
-    for: 30s
-    keep_firing_for: 30s
-    labels:
-      severity: critical
-    annotations:
-      summary: The audit trail does not take the acts of {{ $labels.node }}
-      description: The trail's group has no quorum, the node is cut off from it, or it cannot keep up. Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.
-      command: dwctl raft status 1000000
-      runbook: docs/how-to/mend-the-audit-trail.md
-  - alert: AuditTrailFull
-    expr: max by (cluster, node) (dwd_audit_full) > 0
-    keep_firing_for: 1m
-    labels:
-      severity: critical
-    annotations:
-      summary: '{{ $labels.node }} refuses audited requests: the audit trail lacks space'
-      description: The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata. Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.
-      command: dwctl audit status
-      runbook: docs/how-to/mend-the-audit-trail.md
-  - alert: AuditGap
-    expr: sum by (cluster, node) (((dwd_audit_lost_total unless dwd_audit_lost_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_lost_total[1h])) >= 1
-    keep_firing_for: 10m
-    labels:
-      severity: critical
-    annotations:
-      summary: Acts on {{ $labels.node }} are missing from the audit trail
-      description: The node's spool overflowed while the trail was unavailable, or a file of the spool was damaged. Those acts are gone. The trail gets a record `audit:ActsLost`, which says how many, and since when.
-      command: dwctl status
-      runbook: docs/how-to/mend-the-audit-trail.md
-  - alert: AuditChainBroken
-    expr: sum by (cluster, node) (((dwd_audit_chain_breaks_total unless dwd_audit_chain_breaks_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_chain_breaks_total[1h])) >= 1
-    keep_firing_for: 10m
-    labels:
-      severity: critical
-    annotations:
-      summary: '{{ $labels.node }} has found a replica of the audit trail that is wrong'
-      description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
-      command: dwctl raft status 1000000
-      runbook: docs/how-to/mend-the-audit-trail.md
-  - alert: AuditAnchorBehind
-    expr: max by (cluster, anchor) (dwd_audit_anchor_behind_seconds) > 10800
-    for: 5m
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: The anchor {{ $labels.anchor }} of the audit trail is behind
-      description: The anchor cannot be reached, or it refuses the trail's roots. The trail goes on. But this anchor would not show it if the newest records were rewritten.
-      command: dwctl audit status
-      runbook: docs/how-to/keep-the-audit-trail.md
-- name: 'dwd: dependencies'
-  rules:
-  - alert: DependencyVulnerable
-    expr: max by (cluster) (dwd_advisories_failing) > 0
-    for: 1m
-    keep_firing_for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: Nodes run software with known vulnerabilities
-      description: A node's scan of itself has a finding that reaches its threshold, and that nobody has ignored. The flaw is public. Whether an attacker can reach it depends on how dwd uses the component.
-      command: dwctl security advisories status
-      runbook: docs/how-to/scan-for-vulnerabilities.md
-  - alert: DependencyScanUnknown
-    expr: max by (cluster) (dwd_advisories_unknown) > 0
-    for: 1h
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: Nodes cannot scan themselves for vulnerabilities
-      description: A node's database of advisories is stale, damaged or unsigned, or its online sources fail. New vulnerabilities raise no alert.
-      command: dwctl security advisories status
-      runbook: docs/how-to/scan-without-the-internet.md
-- name: 'dwd: compliance'
-  rules:
-  - alert: ComplianceViolated
-    expr: max by (cluster, framework) (dwd_compliance_violated) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: A check of {{ $labels.framework }} is violated
-      description: Something that an enabled framework demands does not hold, or a self-test was not refused. Every report over this time shows the violation, from when it was found until it is mended.
-      command: dwctl compliance status
-      runbook: docs/how-to/enforce-a-framework.md
-  - alert: BreakGlassUsed
-    expr: max by (cluster) (dwd_compliance_break_glass_unreviewed) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: Emergency access to health information was opened
-      description: Somebody got access without a grant, and nobody else has reviewed it yet. Three days after its end, a use without a review violates HIPAA's check of emergency access.
-      command: dwctl compliance break-glass list
-      runbook: docs/how-to/break-the-glass.md
 - name: 'dwd: regions and webhooks'
   rules:
   - alert: RegionDown
@@ -760,117 +662,84 @@ groups:
       description: A full outbox lost its oldest events, or another owner took the name of a bucket that had some. The application behind that webhook never hears of those changes.
       command: dwctl metrics query dwd.notifying.dropped --by node
       runbook: docs/notifications.md
-- name: 'dwd: jobs, backups and drills'
+- name: 'dwd: audit trail'
   rules:
-  - alert: JobStuck
-    expr: max by (cluster, job_id, kind) (dwd_jobs_stalled_seconds) > 3600
-    for: 1m
-    keep_firing_for: 1m
+  - alert: AuditTrailBehind
+    expr: max by (cluster, node) (dwd_audit_behind_seconds) > 15
+    for: 30s
+    keep_firing_for: 30s
     labels:
-      severity: warning
+      severity: critical
     annotations:
-      summary: Job {{ $labels.job_id }} ({{ $labels.kind }}) is stuck
-      description: The job has not advanced for a long time. It is paused, or waits for something. What it began stays half done, and jobs that need the same things wait.
-      command: dwctl why {{ $labels.job_id }}
-      runbook: docs/how-to/find-out-why-something-waits.md
-  - alert: JobFailed
-    expr: sum by (cluster, kind) (((dwd_jobs_ended_total{state="failed"} unless dwd_jobs_ended_total{state="failed"} offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_jobs_ended_total{state="failed"}[1h])) >= 1
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: A job of the kind {{ $labels.kind }} has failed
-      description: A job met an error that trying again cannot mend. Its aim was not reached.
-      command: dwctl job list --all --kind {{ $labels.kind }}
-      runbook: docs/how-to/find-out-what-happened.md
-  - alert: BackupLate
-    expr: max by (cluster, policy) (dwd_backup_policy_alarms) > 0
-    for: 30m
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: The backup policy {{ $labels.policy }} does not keep up
-      description: A backup is overdue, the last one failed, there is none yet, or the policy misses its RPO. A restore would lose more than the policy promises.
-      command: dwctl backup status {{ $labels.policy }}
-      runbook: docs/how-to/backups.md
-  - alert: BackupBlocked
-    expr: max by (cluster, policy) (dwd_backup_blocked) > 0
+      summary: The audit trail does not take the acts of {{ $labels.node }}
+      description: The trail's group has no quorum, the node is cut off from it, or it cannot keep up. Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.
+      command: dwctl raft status 1000000
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditTrailFull
+    expr: max by (cluster, node) (dwd_audit_full) > 0
     keep_firing_for: 1m
     labels:
       severity: critical
     annotations:
-      summary: The target of the backup policy {{ $labels.policy }} is full or not mounted
-      description: A run or the archiver could not write. A full repository with a prune schedule is pruned at once. No change is backed up until the target takes writes again.
-      command: dwctl backup status {{ $labels.policy }}
-      runbook: docs/how-to/backups.md
-  - alert: BackupDamaged
-    expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
-    for: 1m
-    keep_firing_for: 1m
+      summary: '{{ $labels.node }} refuses audited requests: the audit trail lacks space'
+      description: The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata. Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.
+      command: dwctl audit status
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditGap
+    expr: sum by (cluster, node) (((dwd_audit_lost_total unless dwd_audit_lost_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_lost_total[1h])) >= 1
+    keep_firing_for: 10m
     labels:
       severity: critical
     annotations:
-      summary: The repository {{ $labels.repo }} failed its {{ $labels.depth }} verification
-      description: Something in the repository is missing or wrong, or it could not be read in time. Some of its backups may not restore.
-      command: dwctl backup repo show {{ $labels.repo }}
-      runbook: docs/how-to/backups.md
-  - alert: BackupUnverified
-    expr: max by (cluster, repo, depth) (dwd_backup_verification_overdue{depth=~"catalogue|content|restore"}) > 0
+      summary: Acts on {{ $labels.node }} are missing from the audit trail
+      description: The node's spool overflowed while the trail was unavailable, or a file of the spool was damaged. Those acts are gone. The trail gets a record `audit:ActsLost`, which says how many, and since when.
+      command: dwctl status
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditChainBroken
+    expr: sum by (cluster, node) (((dwd_audit_chain_breaks_total unless dwd_audit_chain_breaks_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_chain_breaks_total[1h])) >= 1
+    keep_firing_for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.node }} has found a replica of the audit trail that is wrong'
+      description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
+      command: dwctl raft status 1000000
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditAnchorBehind
+    expr: max by (cluster, anchor) (dwd_audit_anchor_behind_seconds) > 10800
+    for: 5m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The anchor {{ $labels.anchor }} of the audit trail is behind
+      description: The anchor cannot be reached, or it refuses the trail's roots. The trail goes on. But this anchor would not show it if the newest records were rewritten.
+      command: dwctl audit status
+      runbook: docs/how-to/keep-the-audit-trail.md
+- name: 'dwd: dependencies'
+  rules:
+  - alert: DependencyVulnerable
+    expr: max by (cluster) (dwd_advisories_failing) > 0
+    for: 1m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Nodes run software with known vulnerabilities
+      description: A node's scan of itself has a finding that reaches its threshold, and that nobody has ignored. The flaw is public. Whether an attacker can reach it depends on how dwd uses the component.
+      command: dwctl security advisories status
+      runbook: docs/how-to/scan-for-vulnerabilities.md
+  - alert: DependencyScanUnknown
+    expr: max by (cluster) (dwd_advisories_unknown) > 0
     for: 1h
     keep_firing_for: 1m
     labels:
       severity: warning
     annotations:
-      summary: The {{ $labels.depth }} verification of the repository {{ $labels.repo }} is overdue
-      description: The repository has not been verified as often as its schedule says. Damage would go unnoticed until a restore is needed.
-      command: dwctl backup verify {{ $labels.repo }} --depth {{ $labels.depth }}
-      runbook: docs/how-to/backups.md
-  - alert: DrillFailed
-    expr: max by (cluster, scenario) (dwd_drills_failed) > 0
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: The drill {{ $labels.scenario }} has failed
-      description: The last rehearsal of this recovery did not work, or missed its RTO or RPO. The real recovery would probably go the same way.
-      command: dwctl drill report {{ $labels.scenario }}
-      runbook: docs/how-to/drills.md
-  - alert: DrillOverdue
-    expr: max by (cluster, scenario) (dwd_drills_overdue_seconds) > 43200
-    for: 10m
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: The drill {{ $labels.scenario }} is overdue
-      description: The drill has a schedule, and has not run to its end since it was due. Nobody knows whether this recovery still works.
-      command: dwctl drill list
-      runbook: docs/how-to/drills.md
-- name: 'dwd: upgrades'
-  rules:
-  - alert: UpgradeStopped
-    expr: max by (cluster) (dwd_upgrade_halted) > 0
-    for: 10m
-    keep_firing_for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: An upgrade is left halfway
-      description: An upgrade, a rollback or a finalisation has stopped, is paused, or has lost its job. The cluster serves on, but its nodes may run two releases. No other upgrade can begin.
-      command: dwctl upgrade status
-      runbook: docs/how-to/upgrade-a-cluster.md
-  - alert: UpgradeNotFinalized
-    expr: max by (cluster) (dwd_upgrade_unfinalized_seconds) > 604800
-    for: 1m
-    keep_firing_for: 1m
-    labels:
-      severity: info
-    annotations:
-      summary: An upgrade is not finalised
-      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and no other upgrade can begin.
-      command: dwctl upgrade finalize --dry-run
-      runbook: docs/how-to/upgrade-a-cluster.md
+      summary: Nodes cannot scan themselves for vulnerabilities
+      description: A node's database of advisories is stale, damaged or unsigned, or its online sources fail. New vulnerabilities raise no alert.
+      command: dwctl security advisories status
+      runbook: docs/how-to/scan-without-the-internet.md
 - name: 'dwd: objectives and alerts'
   rules:
   - alert: SloFastBurn
@@ -937,3 +806,136 @@ groups:
       description: The channel refused a message, or did not take it however often it was tried. Whoever relies on that channel has missed an alert.
       command: dwctl alert outbox list --channel {{ $labels.channel }}
       runbook: docs/how-to/send-alerts-to-a-pager.md
+- name: 'dwd: jobs and backups'
+  rules:
+  - alert: JobStuck
+    expr: max by (cluster, job_id, kind) (dwd_jobs_stalled_seconds) > 3600
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Job {{ $labels.job_id }} ({{ $labels.kind }}) is stuck
+      description: The job has not advanced for a long time. It is paused, or waits for something. What it began stays half done, and jobs that need the same things wait.
+      command: dwctl why {{ $labels.job_id }}
+      runbook: docs/how-to/find-out-why-something-waits.md
+  - alert: JobFailed
+    expr: sum by (cluster, kind) (((dwd_jobs_ended_total{state="failed"} unless dwd_jobs_ended_total{state="failed"} offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_jobs_ended_total{state="failed"}[1h])) >= 1
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A job of the kind {{ $labels.kind }} has failed
+      description: A job met an error that trying again cannot mend. Its aim was not reached.
+      command: dwctl job list --all --kind {{ $labels.kind }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: BackupLate
+    expr: max by (cluster, policy) (dwd_backup_policy_alarms) > 0
+    for: 30m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The backup policy {{ $labels.policy }} does not keep up
+      description: A backup is overdue, the last one failed, there is none yet, or the policy misses its RPO. A restore would lose more than the policy promises.
+      command: dwctl backup status {{ $labels.policy }}
+      runbook: docs/how-to/backups.md
+  - alert: BackupBlocked
+    expr: max by (cluster, policy) (dwd_backup_blocked) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The target of the backup policy {{ $labels.policy }} is full or not mounted
+      description: A run or the archiver could not write. A full repository with a prune schedule is pruned at once. No change is backed up until the target takes writes again.
+      command: dwctl backup status {{ $labels.policy }}
+      runbook: docs/how-to/backups.md
+  - alert: BackupDamaged
+    expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The repository {{ $labels.repo }} failed its {{ $labels.depth }} verification
+      description: Something in the repository is missing or wrong, or it could not be read in time. Some of its backups may not restore.
+      command: dwctl backup repo show {{ $labels.repo }}
+      runbook: docs/how-to/backups.md
+  - alert: BackupUnverified
+    expr: max by (cluster, repo, depth) (dwd_backup_verification_overdue{depth=~"catalogue|content|restore"}) > 0
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The {{ $labels.depth }} verification of the repository {{ $labels.repo }} is overdue
+      description: The repository has not been verified as often as its schedule says. Damage would go unnoticed until a restore is needed.
+      command: dwctl backup verify {{ $labels.repo }} --depth {{ $labels.depth }}
+      runbook: docs/how-to/backups.md
+- name: 'dwd: drills'
+  rules:
+  - alert: DrillFailed
+    expr: max by (cluster, scenario) (dwd_drills_failed) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The drill {{ $labels.scenario }} has failed
+      description: The last rehearsal of this recovery did not work, or missed its RTO or RPO. The real recovery would probably go the same way.
+      command: dwctl drill report {{ $labels.scenario }}
+      runbook: docs/how-to/drills.md
+  - alert: DrillOverdue
+    expr: max by (cluster, scenario) (dwd_drills_overdue_seconds) > 43200
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The drill {{ $labels.scenario }} is overdue
+      description: The drill has a schedule, and has not run to its end since it was due. Nobody knows whether this recovery still works.
+      command: dwctl drill list
+      runbook: docs/how-to/drills.md
+- name: 'dwd: upgrades'
+  rules:
+  - alert: UpgradeStopped
+    expr: max by (cluster) (dwd_upgrade_halted) > 0
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: An upgrade is left halfway
+      description: An upgrade, a rollback or a finalisation has stopped, is paused, or has lost its job. The cluster serves on, but its nodes may run two releases. No other upgrade can begin.
+      command: dwctl upgrade status
+      runbook: docs/how-to/upgrade-a-cluster.md
+  - alert: UpgradeNotFinalized
+    expr: max by (cluster) (dwd_upgrade_unfinalized_seconds) > 604800
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: info
+    annotations:
+      summary: An upgrade is not finalised
+      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and no other upgrade can begin.
+      command: dwctl upgrade finalize --dry-run
+      runbook: docs/how-to/upgrade-a-cluster.md
+- name: 'dwd: compliance'
+  rules:
+  - alert: ComplianceViolated
+    expr: max by (cluster, framework) (dwd_compliance_violated) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: A check of {{ $labels.framework }} is violated
+      description: Something that an enabled framework demands does not hold, or a self-test was not refused. Every report over this time shows the violation, from when it was found until it is mended.
+      command: dwctl compliance status
+      runbook: docs/how-to/enforce-a-framework.md
+  - alert: BreakGlassUsed
+    expr: max by (cluster) (dwd_compliance_break_glass_unreviewed) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: Emergency access to health information was opened
+      description: Somebody got access without a grant, and nobody else has reviewed it yet. Three days after its end, a use without a review violates HIPAA's check of emergency access.
+      command: dwctl compliance break-glass list
+      runbook: docs/how-to/break-the-glass.md

@@ -58,7 +58,7 @@ class Watermark:
 
     number: int = 0
     uptimes: tuple[Uptime, ...] = ()
-    delivered: Stamp = Stamp(0)  # noqa: RUF009 - a number
+    delivered: Stamp = Stamp(0)
 
     def covers(self, changed: Stamp) -> bool:
         """Returns whether the peer had acknowledged a change that was made at this position.

@@ -135,5 +135,5 @@ class Backlog:
     bytes: int
     oldest: Stamp
     parked: int = 0
-    newest: Stamp = Stamp(0)  # noqa: RUF009 - a number
+    newest: Stamp = Stamp(0)
     """The time of the last such change; 0: not known."""
