@@ -7,7 +7,7 @@ Layout of the directory:
     volumes/           volume-0000000001 ...
     index.sqlite       a cache of the volumes, rebuilt when lost or damaged
     fence.json         which layouts are too old (dwd.blocks.devices.fence)
-    scrub.json         how far scrubbing came (dwd.blocks.scrub)
+    scrub.json         how far scrubbing came (dwd.blocks.devices.scrubber)
 
 What goes wrong, and what then:
 

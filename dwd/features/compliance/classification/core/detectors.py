@@ -1,7 +1,7 @@
 """Recognises sensitive data by the first bytes of an object.
 
 Only detectors that are seldom wrong stand here: each needs a check digit, a magic number or a telling word beside a
-value. `python -m perf.bench_detectors` counts what they flag in files that hold no such data.
+value. `python -m perf.features.bench_detectors` counts what they flag in files that hold no such data.
 """
 
 from __future__ import annotations
