@@ -7,7 +7,9 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
-from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec
+from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, always
+from dwd.api.plugins.registry import BUILDS, JOBS
 from dwd.base.errors import Busy, InvariantViolation
 from dwd.base.ids import JobId
 from dwd.features.context import FeatureContext
@@ -21,13 +23,16 @@ from dwd.runtime.worker import Progress, Worker
 
 UNUSED_SECONDS = 30.0
 """A worker that is not in use tests its condition this often, and whenever the control group changes."""
+ESSENTIAL = ("Admin", "Admin/NodeStatus", "Consensus", "Devices", "Failovers", "Healing", "Jobs", "Topology")
+"""Status, drain and failover must work when nothing can be imported: with files replaced, or no descriptor left."""
 
 
 def import_starts(features: Iterable[Feature]) -> None:
-    """Imports each feature's `start`, so that a daemon that stands by has done so before it waits."""
-    for feature in features:
-        if feature.start:
-            lazy.load_now(feature.start)
+    """Imports each feature's `start` and what is essential. A daemon that stands by does so before it waits."""
+    starts = (feature.start for feature in features if feature.start)
+    status = (one.reference for one in NODE_STATUS.registered + CLUSTER_STATUS.registered if one.when is always)
+    for reference in (*starts, *status, *(BUILDS[name] for name in ESSENTIAL), JOBS["node.drain"].build):
+        lazy.load_now(reference)
 
 
 async def start_features(context: FeatureContext, features: Iterable[Feature]) -> None:

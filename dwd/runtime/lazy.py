@@ -30,8 +30,9 @@ def load_now(reference: str) -> Any:
             if module not in sys.modules:
                 _require_same_release()
             _loaded[reference] = getattr(import_module(module), name)
-        except OSError as error:
-            message, hint = f"this node cannot load {module}: {error.strerror}", "use another node, or restart this one"
+        except (OSError, ImportError) as error:  # a shared library that cannot be opened gives the latter
+            reason = error.strerror if isinstance(error, OSError) else error.msg
+            message, hint = f"this node cannot load {module}: {reason}", "use another node, or restart this one"
             raise Unavailable("node.cannot_load", message, hint=hint) from error
     return _loaded[reference]
 

@@ -1,6 +1,8 @@
 """The declarations of the features, and how a node loads them."""
 
 import asyncio
+import subprocess
+import sys
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -51,6 +53,27 @@ def test_nothing_is_loaded_when_another_release_was_installed(monkeypatch, tmp_p
         with pytest.raises(Unavailable, match="another release"):
             lazy.load_now("late_module:VALUE")
     assert lazy.load_now("late_module:VALUE") == 7
+
+
+def test_missing_module_is_an_error_that_may_pass():
+    with pytest.raises(Unavailable, match="cannot load absent_module: No module"):
+        lazy.load_now("absent_module:VALUE")
+
+
+REPLACED = """
+import dwd.node.main
+from dwd.api.plugins.registry import BUILDS, JOBS, lazy
+lazy.version.VERSION = "0.0.1"
+for name in ("Admin/NodeStatus", "Consensus", "Healing", "Jobs", "Topology"):
+    lazy.load_now(BUILDS[name])
+lazy.load_now(JOBS["failover.node"].build)
+lazy.load_now("dwd.features.alerting.api.queries:add_status")
+"""
+
+
+@pytest.mark.slow
+def test_status_and_failover_load_when_another_release_was_installed():
+    subprocess.run([sys.executable, "-c", REPLACED], check=True, timeout=120)
 
 
 async def busy():
