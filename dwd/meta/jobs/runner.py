@@ -38,6 +38,7 @@ HOLD_SECONDS = 5.0
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
 """A node that has declined a job asks for it again only after every other node has had its turn."""
+LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load", "node.replaced"})
 
 _ENDED = metrics.counter(
     "dwd.jobs.ended",
@@ -354,7 +355,7 @@ class JobRunner:
                 before = job.progress
                 _log.info("a step is tried again", job=job_name(job.id), kind=job.kind, error=str(error))
                 await job.report(blocker=f"{error.message}; tried again")
-                if error.code == "meta.control_stale" and failures > 1:  # control answers, so only this node lags
+                if error.code in LOCAL_FAULTS and failures > 1:  # control answers, so another node can go on
                     self._declined.add(job.id)
                     raise LeaseLost(error.code, error.message) from error
             await job.wait(self._pause_seconds(failures))

@@ -80,10 +80,10 @@ class Guard(grpc.aio.ServerInterceptor):
         continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
     ) -> Handler | None:
-        if self._bearers is None:
-            return await self._handler(continuation, handler_call_details)
         peer: Peer | None = None
         try:
+            if self._bearers is None:
+                return await self._handler(continuation, handler_call_details)
             peer = self._bearers.identify(_authorization(handler_call_details.invocation_metadata))
             handler = await self._handler(continuation, handler_call_details)
             if handler is not None:

@@ -259,10 +259,11 @@ def test_step_that_stands_still_is_given_to_another_node() -> None:
     tell(story, meets=meets, options=replace(OPTIONS, stall=60.0))
 
 
-def test_job_goes_to_another_node_when_its_runners_copy_of_control_stays_stale() -> None:
+@pytest.mark.parametrize("code", ["meta.control_stale", "node.cannot_load", "node.replaced"])
+def test_job_goes_to_another_node_when_only_its_runner_is_at_fault(code: str) -> None:
     async def meets(job: RunningJob) -> None:
         if job.fence.epoch == 1:
-            raise Unavailable("meta.control_stale", "nothing can be applied")
+            raise Unavailable(code, "nothing can be applied")
         await job.wait(1)
 
     async def story(cluster: JobCluster, job: JobId) -> None:

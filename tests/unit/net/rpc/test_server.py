@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -44,6 +45,19 @@ async def _ask(
     channels: Any, request: bytes = b"x", *, method: str = "Echo", node: int = 1, mutation: bool = False
 ) -> Any:
     return await call(_unary(channels, method, node), request, seconds=SECONDS, mutation=mutation)
+
+
+async def test_caller_gets_the_error_when_a_handler_cannot_be_loaded(world) -> None:
+    async def echo(request: bytes, context: Any) -> bytes:
+        return request
+
+    found = [Unavailable("node.replaced", "replaced"), grpc.unary_unary_rpc_method_handler(echo)]
+    server = await world.serve(1, {})
+    server.add(lambda to: to.add_generic_rpc_handlers((Mock(service=Mock(side_effect=found)),)))
+    channels = world.channels(world.node(2))
+    with pytest.raises(Unavailable) as raised:
+        await _ask(channels, mutation=True)
+    assert (raised.value.code, await _ask(channels)) == ("node.replaced", b"x")
 
 
 async def test_handler_sees_who_calls_when_admitted(world) -> None:
