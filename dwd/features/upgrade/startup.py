@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.registry import REGISTERED, SERVICES
+from dwd.api.plugins.registry import BUILDS, REGISTERED
 from dwd.base.regions import Region
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.config import Upgrade
@@ -28,7 +28,7 @@ async def start(context: FeatureContext) -> None:
         context.workers.add(await context.build("dwd.features.upgrade.kubernetes.wiring:token_issuer"))
     if context.get(Upgrade).hook is not None:
         # Any node's hook may replace this installation. After that, this process can load nothing.
-        for service in (*REGISTERED["upgrade"].services, SERVICES["Admin"], SERVICES["Jobs"]):
-            await lazy.load(service.build)
-        for extension in REGISTERED["upgrade"].extensions:
-            await lazy.load(extension.reference)
+        builds = (one.build for feature in REGISTERED.values() for one in feature.jobs + feature.workers)
+        extensions = (one.reference for feature in REGISTERED.values() for one in feature.extensions)
+        for reference in (*BUILDS.values(), *builds, *extensions):
+            await lazy.load(reference)

@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from dwd.api.plugins.registry import BUILDS, JOBS
 from dwd.features.upgrade import startup
-from dwd.features.upgrade.feature import FEATURE
 from dwd.features.upgrade.regions import messages
 from dwd.regions.membership.ports import Ask
 from dwd.runtime import lazy
@@ -30,8 +30,9 @@ async def test_agent_is_built_when_another_region_first_asks():
 
 
 @pytest.mark.parametrize("hook", [None, Path("/hook")])
-async def test_services_are_loaded_at_once_when_a_hook_may_replace_the_installation(hook, monkeypatch):
+async def test_features_are_loaded_at_once_when_a_hook_may_replace_the_installation(hook, monkeypatch):
     monkeypatch.setattr(lazy, "load", load := AsyncMock())
     await started(hook)
     loaded = {call.args[0] for call in load.call_args_list}
-    assert loaded >= {one.build for one in FEATURE.services} if hook else not loaded
+    others = {"dwd.features.alerting.api.queries:add_status", "dwd.features.slo.months:workers"}
+    assert loaded >= {*BUILDS.values(), *(one.build for one in JOBS.values()), *others} if hook else not loaded
