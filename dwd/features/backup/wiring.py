@@ -12,7 +12,7 @@ from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import repos
-from dwd.features.backup.context import dr_context as dr_context  # noqa: PLC0414 - other features import it here
+from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance.lock_job import LockKind
 from dwd.features.backup.maintenance.prune_job import PruneKind
 from dwd.features.backup.maintenance.registry import check_remote_unused

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
-from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.alerting.points import ALERT_RULES, LEADER_SIGNALS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.state import Part
 from dwd.net.middleware.request import Effect
@@ -58,6 +58,7 @@ FEATURE = Feature(
         EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),
         CLUSTER_REASONS.add("dwd.features.upgrade.why:reasons"),
         ALERT_RULES.add("dwd.features.upgrade.alerts:SECTIONS"),
+        LEADER_SIGNALS.add("dwd.features.upgrade.progress:signals"),
     ),
     audited_fields="target",
     audited_arguments="approve at_once auto_finalize canary hold leave method on_failure regions rows_per_second "

@@ -8,6 +8,7 @@ from typing import Any
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
+from dwd.features.alerting.signals import gauges
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import UpgradeStatus, Waits, job_of, upgrade_status
 from dwd.features.upgrade.store import UpgradeStore
@@ -26,3 +27,9 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
 async def add_status(context: FeatureContext, reply: Any) -> None:
     upgrade = upgrade_progress(context.meta, context.clock, (one.version for one in reply.nodes))
     reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
+
+
+def signals(context: FeatureContext) -> gauges.Values:
+    status, now_ms = upgrade_progress(context.meta, context.clock), context.clock.unix_ms()
+    yield gauges.UPGRADE_HALTED, status.waits is Waits.OPERATOR, {}
+    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (status.since_unix_ms or now_ms)) / 1000, {}

@@ -11,7 +11,6 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.features.alerting.signals import gauges
 from dwd.features.alerting.signals.gauges import Values
-from dwd.features.upgrade.core.status import UpgradeStatus, Waits
 from dwd.meta.client import MetaClient
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.job_rows import JobRow, JobState
@@ -44,11 +43,6 @@ def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
             recent and alarm_of_operator(row, now_ms) is not Alarm.NONE,
             {"operator": row.name},
         )
-
-
-def of_upgrade(status: UpgradeStatus, now_ms: int) -> Values:
-    yield gauges.UPGRADE_HALTED, status.waits is Waits.OPERATOR, {}
-    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (status.since_unix_ms or now_ms)) / 1000, {}
 
 
 @frozen

@@ -11,10 +11,10 @@ from functools import partial
 from dwd.api.admin.rpc.raft_status import not_held
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.features.alerting.points import LEADER_SIGNALS
 from dwd.features.alerting.signals import control, gauges, node
 from dwd.features.alerting.signals.gauges import Values
 from dwd.features.context import FeatureContext
-from dwd.features.upgrade.progress import upgrade_progress
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.runtime.observability.metrics import Gauge, Label, Reading
@@ -35,7 +35,7 @@ class StateWatch:
     idle_seconds = 5.0
 
     def __init__(self, context: FeatureContext, *, waiting_jobs: Collection[str]) -> None:
-        self._context = context
+        self._context, self._added = context, LEADER_SIGNALS.all()
         self._stalls = control.Stalls(waiting_jobs, context.meta, context.clock)
         self._dead_shards = 0
         self._asked_about: object = None
@@ -93,7 +93,8 @@ class StateWatch:
         if topology is not None and context.host.leads(CONTROL_GROUP):
             yield from control.of_members(topology, now_ms)
             yield from control.of_operators(context.meta.view.operators().operators, now_ms)
-            yield from control.of_upgrade(upgrade_progress(context.meta, context.clock), now_ms)
+            for signals in self._added:
+                yield from signals(context)
             yield from self._stalls.of_jobs(context.jobs.live(), now_ms)
 
     def _reading(self, instrument: Gauge) -> Reading:

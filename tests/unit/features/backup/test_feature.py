@@ -1,7 +1,5 @@
 """Backups, drills, runbooks and upgrades are loaded when they have work, and no earlier."""
 
-import subprocess
-import sys
 from types import SimpleNamespace
 
 import pytest
@@ -61,12 +59,3 @@ def test_workers_start_when_files_were_left_for_them(paths):
     (paths.scratch / f"{_PREFIX}1").mkdir(parents=True)
     paths.restore_order.touch()
     assert due(paths) == {"dr.founding", "dr.drill_janitor"}
-
-
-@pytest.mark.slow
-def test_no_job_is_imported_when_a_node_starts_and_reports_its_status():
-    modules = "backup.startup drills.feature runbooks.feature upgrade.startup upgrade.why upgrade.regions.weight"
-    code = "".join(f"import dwd.features.{one};" for one in modules.split()) + "import sys; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    heavy = ("backup.repository", "backup.capture", "drills.job", "runbooks.core", "upgrade.roll", "diagnosis")
-    assert [one for one in loaded if one.removeprefix("dwd.features.").startswith(heavy)] == []

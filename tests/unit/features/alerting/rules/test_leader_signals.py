@@ -36,6 +36,10 @@ async def reported(watch: StateWatch, gauge: Any) -> float:
     return watch._seen[gauge][0][0]
 
 
+async def test_leader_reports_the_signals_of_other_features(context: Any) -> None:
+    assert await reported(StateWatch(context, waiting_jobs=()), gauges.UPGRADE_HALTED) == 0
+
+
 async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> None:
     job = SimpleNamespace(job=1, kind="k", state=JobState.RUNNING, step=0, done=0, cursor=b"c")
     context.jobs.live.return_value = [job]
