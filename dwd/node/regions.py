@@ -6,7 +6,7 @@ Outside of a federation none of it runs. The workers start when control gets its
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -59,6 +59,7 @@ from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
 from dwd.regions.replication.uploads import UploadLister
 from dwd.regions.settings import WhenCutOff
+from dwd.runtime.config.values import Address
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
@@ -69,6 +70,9 @@ class NodeRegions:
 
     forwarding: Forwarding
     """Made by `open`."""
+    listen: Callable[[], Awaitable[None]]
+    """Listens for other regions, where the settings say so. Raises Unavailable when the port is taken."""
+    _address = ""
 
     def __init__(
         self,
@@ -162,7 +166,7 @@ class NodeRegions:
     async def open(
         cls, node_context: NodeContext, network: Network, objects: Context, tasks: Tasks, workers: WorkerRunner
     ) -> AsyncIterator[NodeRegions]:
-        """Listens for other regions, where the settings say so. Raises Unavailable when the port is taken."""
+        """Call `listen` once the features have added their checks and handlers."""
         listen, view = node_context.settings.listen.regions, objects.meta.view
         links = GrpcLinks(
             listen="" if listen is None else str(listen),
@@ -189,11 +193,14 @@ class NodeRegions:
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
             stack.enter_context(regions.context.lag.exported())
             stack.enter_context(regions.context.failover.prober.exported())
-            port = await links.start()
-            regions.context = replace(regions.context, knock=links.knock)
-            if listen is not None and not listen.is_wildcard:
-                regions.context = replace(regions.context, address=str(replace(listen, port=port)))
+            regions.context = replace(regions.context, knock=links.knock, address=lambda: regions._address)
+            regions.listen = partial(regions._listen, links, listen)
             yield regions
+
+    async def _listen(self, links: GrpcLinks, address: Address | None) -> None:
+        port = await links.start()
+        if address is not None and not address.is_wildcard:
+            self._address = str(replace(address, port=port))
 
     def start(self, jobs: JobStore | None = None) -> None:
         """Sets the workers to work as soon as this cluster is a region. Without `jobs` no copies are dropped."""

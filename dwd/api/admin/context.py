@@ -147,7 +147,7 @@ class BlockReports(Protocol):
 class RegionContext:
     """A node's components for multi-region operation."""
 
-    address: str = ""
+    address: Callable[[], str] = str
     """Where other regions can call it; empty where it does not listen, or does so on a wildcard."""
     knock: Callable[[str], Awaitable[str]] | None = None
     """Tries an address as `GrpcLinks.knock` does. None where links have no addresses."""

@@ -35,13 +35,13 @@ class RegionSpec:
 
 async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
     """Returns where other regions are to reach this one. Raises InvalidArgument, SafetyRefused."""
-    if not given and not context.regions.address:
+    if not given and not context.regions.address():
         raise InvalidArgument(
             "federation.no_endpoint",
             "other regions need an address of this one",
             hint="set `regions` in the section [listen] of some nodes, start them anew, and name them with --endpoint",
         )
-    endpoints, probe = given or (context.regions.address,), context.regions.knock
+    endpoints, probe = given or (context.regions.address(),), context.regions.knock
     config_changes.check_endpoints(endpoints)
     if probe is not None and not untried and context.meta.view.federation() is None:
         for endpoint, problem in zip(endpoints, await asyncio.gather(*map(probe, endpoints)), strict=True):

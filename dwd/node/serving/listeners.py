@@ -77,6 +77,7 @@ class Listeners:
             rest = rest_server(background, context, admin_tls)
             mount_console(rest, settings, context)
             _apply_admission(background.survival.door, rest, s3, worker_pool)
+            await background.regions.listen()
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(node_context, network.certificate, metadata, handlers, interceptor)
