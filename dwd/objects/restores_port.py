@@ -21,7 +21,7 @@ class Restores(Protocol):
         """Returns None where the cluster answers by itself. Raises Unavailable restore.not_here_yet."""
         ...
 
-    def cover(self, row: BucketRow, key: str) -> bool:
+    async def cover(self, row: BucketRow, key: str) -> bool:
         """Returns whether a running or unfinished restore may place versions of the key. It asks nobody."""
         ...
 

@@ -103,7 +103,7 @@ async def delete_version(
     found: ObjectRow | None = None
     if at.row.object_lock and (restores := context.restores.port) and (found := await present()) is None:
         await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
-        is_covered = restores.cover(at.row, key)
+        is_covered = await restores.cover(at.row, key)
         found = await restores.unplaced(at.row, key, name, deadline=deadline)
         if not is_covered and not context.meta.view.pact(bucket) and await present() is None:
             # A restore that starts now would take a command for the deletion of its version, whatever the lock.

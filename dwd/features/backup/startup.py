@@ -50,8 +50,8 @@ class LazyRestores:
         restores = await self._load()
         return await restores.find(row, key, version, deadline=deadline) if restores.are_running() else None
 
-    def cover(self, row: BucketRow, key: str) -> bool:
-        return has_restores(self._context) and lazy.load_now(_RESTORES)(self._context).cover(row, key)
+    async def cover(self, row: BucketRow, key: str) -> bool:
+        return has_restores(self._context) and await (await self._load()).cover(row, key)
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
         if not has_restores(self._context):

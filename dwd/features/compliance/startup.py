@@ -26,7 +26,6 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.state_check import StateChecker
 from dwd.net.middleware.request import Request
-from dwd.runtime import lazy
 from dwd.runtime.observability.metrics import Reading
 from dwd.runtime.worker import Worker
 
@@ -88,10 +87,10 @@ async def _load_and_enforce(context: FeatureContext, request: Request) -> None:
         await waiting
 
 
-def _missing_grant(context: FeatureContext, job: JobRow) -> str:
+async def _missing_grant(context: FeatureContext, job: JobRow) -> str:
     if CheckId.PURPOSE not in switches_of(context.meta.view).anywhere:
         return ""
-    compliance: ComplianceContext = lazy.load_now(COMPLIANCE)(context)  # the job runner cannot wait here
+    compliance: ComplianceContext = await context.build(COMPLIANCE)
     return compliance.safeguards.missing_grant(job)
 
 

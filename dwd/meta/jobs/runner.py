@@ -114,7 +114,7 @@ class JobRunner:
         """The jobs that wait for admission. They take no place of others."""
         self.admission: Callable[[str], Awaitable[str]] = _admitted
         """Returns what a job of that kind has to wait for before it begins, or nothing."""
-        self.missing_right: Callable[[JobRow], str] = lambda _: ""
+        self.missing_right: Callable[[JobRow], Awaitable[str]] = _admitted
         """Returns the right that a job's starter has lost, or nothing. It stops the job at any step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
         """Returns whether this node lacks something that a job of that kind and those arguments needs."""
@@ -236,7 +236,7 @@ class JobRunner:
                 _LOST.add(kind=job.kind)
                 _log.info("job left", job=job_name(job.id), kind=job.kind, why=job.lost)
                 return
-            if job.admitted and self._missing_right(job):
+            if job.admitted and await self._missing_right(job):
                 return  # whoever takes it next waits for that right
             if job.silent_seconds > self._options.stall:
                 _log.warning("a step stands still", job=job_name(job.id), kind=job.kind, step=job.step_name)
@@ -296,16 +296,16 @@ class JobRunner:
                 self._declined.add(job.id)
         return job.id in self._declined
 
-    def _missing_right(self, job: LeasedJob) -> str:
+    async def _missing_right(self, job: LeasedJob) -> str:
         try:
             row = self._meta.view.job(job.id)
-            return self.missing_right(row) if row else ""
+            return await self.missing_right(row) if row else ""
         except DwError as error:
             return error.message
 
     async def _blocker(self, job: LeasedJob) -> str:
         """Admission holds a job before its first step only: one that is half done is safest when it ends."""
-        return self._missing_right(job) or ("" if job.step or job.cursor else await self.admission(job.kind))
+        return await self._missing_right(job) or ("" if job.step or job.cursor else await self.admission(job.kind))
 
     async def _admit(self, job: LeasedJob) -> None:
         if not (blocker := await self._blocker(job)):
@@ -365,5 +365,5 @@ class JobRunner:
         return backoff.jittered(full, self._rng)
 
 
-async def _admitted(_kind: str) -> str:
+async def _admitted(_: object) -> str:
     return ""

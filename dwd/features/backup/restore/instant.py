@@ -76,7 +76,7 @@ class InstantRestores:
                     return _SavedLoan(source, row, item, self.sources.budget, deadline)
         return None
 
-    def cover(self, row: BucketRow, key: str) -> bool:
+    async def cover(self, row: BucketRow, key: str) -> bool:
         return any(spec.target.covers(row.name, key) for _, spec in self._into(row))
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:

@@ -79,15 +79,15 @@ class Triage:
     async def find(self, *_: object, **__: object) -> None:
         raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
 
-    def cover(self, *_: object, **__: object) -> bool:
+    async def cover(self, *_: object, **__: object) -> bool:
         return self.are_running() or self._view.has_records(ATTEMPT_KIND)
 
     async def unplaced(self, *_: object, **__: object) -> None:
-        if self.cover():
+        if await self.cover():
             await self.find()
 
     async def has_unplaced(self, *_: object, **__: object) -> bool:
-        return self.cover()
+        return await self.cover()
 
     def _is_audited(self, bucket: str, operation: Operation) -> bool:
         level = self._levels.of(self._view.topology(), bucket)

@@ -423,7 +423,7 @@ def test_job_stops_midway_while_its_starter_lacks_a_right_and_can_still_be_cance
 
     async def story(cluster: JobCluster, job: JobId) -> None:
         for node in cluster.nodes.values():
-            node.runner.missing_right = lambda _: missing[-1]
+            node.runner.missing_right = AsyncMock(side_effect=lambda _: missing[-1])
         await until(cluster, job, lambda row: row.step > 0)
         missing.append("a grant")
         done = pieces(cluster)

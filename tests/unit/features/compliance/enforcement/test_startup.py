@@ -75,9 +75,9 @@ async def test_first_requests_under_a_framework_wait_for_the_enforcer(clinic, co
 
 async def test_job_needs_a_grant_before_any_request_has_come(clinic, context):
     job = Mock(kind="bucket.empty", asked_by="operator/op", arguments=[SimpleNamespace(name="bucket", value="phi")])
-    assert not context.get(JobRunner).missing_right(job)
+    assert not await context.get(JobRunner).missing_right(job)
     await clinic.enable()
-    assert "needs a grant" in context.get(JobRunner).missing_right(job)
+    assert "needs a grant" in await context.get(JobRunner).missing_right(job)
 
 
 async def test_records_keep_the_workers_due_without_a_framework(clinic, context):
