@@ -79,8 +79,8 @@ class AdminClient(Services):
         if self.cluster is None:
             return
         with suppress(DwError):
-            told = self.ask(self.raft.TellEpoch, self.raft_pb.TellEpochRequest(), seconds=TRUST_SECONDS)
-            learn_authorities(self.cluster, told.authorities)
+            reply = self.ask(self.raft.TellEpoch, self.raft_pb.TellEpochRequest(), seconds=TRUST_SECONDS)
+            learn_authorities(self.cluster, reply.authorities)
 
 
 @contextmanager
@@ -90,11 +90,11 @@ def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
 
     It passes over nodes whose release is before `since`.
     """
-    papers = None
+    identity = None
     if context.token is None:
-        papers = load_credentials(context)
+        identity = load_credentials(context)
         credentials = grpc.ssl_channel_credentials(
-            root_certificates=papers.authority, private_key=papers.key, certificate_chain=papers.certificate
+            root_certificates=identity.authority, private_key=identity.key, certificate_chain=identity.certificate
         )
     else:
         credentials = grpc.composite_channel_credentials(
@@ -128,7 +128,7 @@ def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
             f"the nodes that answer were left behind by a recovery ({', '.join(left_behind)})",
             hint="what they hold is not what the cluster agreed on since: wipe them, and reach a survivor",
         )
-    if papers is None:
+    if identity is None:
         raise Unavailable(
             "dwctl.no_token_listener",
             f"no node of this cluster takes tokens at {', '.join(addresses)}",
@@ -136,7 +136,7 @@ def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
         )
     from dwctl.probe import explain
 
-    raise explain(addresses, papers)
+    raise explain(addresses, identity)
 
 
 def channel_options() -> list[tuple[str, Any]]:

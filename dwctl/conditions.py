@@ -9,16 +9,12 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-from dwctl.session import STATUS_SECONDS, cluster_status
+from dwctl.session import STATUS_SECONDS, Client, cluster_status
 from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.quantities import parse_duration, plain_duration
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +25,7 @@ class Seen:
     found: str
 
 
-Look = Callable[["AdminClient"], Seen]
+Look = Callable[["Client"], Seen]
 
 
 def parse_condition(text: str) -> Look:
@@ -47,20 +43,20 @@ def _bound(look: Callable[..., Seen], words: tuple[str, ...]) -> Look:
     return lambda client: look(client, *words)
 
 
-def _cluster(client: AdminClient, wanted: str) -> Seen:
+def _cluster(client: Client, wanted: str) -> Seen:
     status = cluster_status(client)
     holds = status.health == "healthy" or (wanted, status.health) == ("serving", "degraded")
     return Seen(holds=holds, found=": ".join((status.health, *status.reasons[:1])))
 
 
-def _node(client: AdminClient, name: str, wanted: str) -> Seen:
+def _node(client: Client, name: str, wanted: str) -> Seen:
     node = next((one for one in cluster_status(client).nodes if name in {one.name, one.id}), None)
     if node is None:  # it may be about to join
         return Seen(holds=False, found="there is no such node")
     return Seen(holds=wanted in {node.state, node.standing}, found=f"{node.state}, {node.standing}")
 
 
-def _heal(client: AdminClient, _done: str) -> Seen:
+def _heal(client: Client, _done: str) -> Seen:
     status = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if status.unknown_shards or status.uncounted_shards:
         return Seen(holds=False, found="some shards are not counted yet")
@@ -68,14 +64,14 @@ def _heal(client: AdminClient, _done: str) -> Seen:
     return Seen(holds=not left, found=f"{left} blocks are left")
 
 
-def _job(client: AdminClient, name: str, wanted: str) -> Seen:
+def _job(client: Client, name: str, wanted: str) -> Seen:
     job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=name))
     if job.over and wanted not in {"ended", job.state}:
         raise DwError("dwctl.never", f"{name} has ended as {job.state}", hint=f"see `dwctl job show {name}`")
     return Seen(holds=job.over, found=job.state)
 
 
-def _region(client: AdminClient, name: str, wanted: str) -> Seen:
+def _region(client: Client, name: str, wanted: str) -> Seen:
     regions = client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest()).regions
     region = next((one for one in regions if one.name == name), None)
     if region is None:
@@ -83,7 +79,7 @@ def _region(client: AdminClient, name: str, wanted: str) -> Seen:
     return Seen(holds=wanted in {region.health, region.state}, found=f"{region.health}, {region.state}")
 
 
-def _lag(client: AdminClient, limit: str) -> Seen:
+def _lag(client: Client, limit: str) -> Seen:
     links = client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest()).links
     if not links:
         return Seen(holds=False, found="this region sends to no other")
@@ -92,7 +88,7 @@ def _lag(client: AdminClient, limit: str) -> Seen:
     return Seen(holds=holds, found=f"{worst.region} is {format_duration(worst.lag.seconds)} behind")
 
 
-def _rpo(client: AdminClient, name: str, limit: str) -> Seen:
+def _rpo(client: Client, name: str, limit: str) -> Seen:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     (policy,) = client.ask(client.backups.ListBackupPolicies, request).policies
     if not policy.HasField("rpo_seconds"):
@@ -100,7 +96,7 @@ def _rpo(client: AdminClient, name: str, limit: str) -> Seen:
     return Seen(holds=policy.rpo_seconds < parse_duration(limit), found=format_duration(policy.rpo_seconds))
 
 
-def _upgrade(client: AdminClient, wanted: str) -> Seen:
+def _upgrade(client: Client, wanted: str) -> Seen:
     status = upgrade_status(client)
     phase = status.upgrade.phase.replace(" ", "-")
     # The last node of a rollback may switch after the record says that it is over.

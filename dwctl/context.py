@@ -152,8 +152,8 @@ def learn(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch
         return False  # a development cluster in the making: `dev up` writes this file
     for node in found:
         known = rows.setdefault(node.id, {"id": node.id, "data_dir": ""})
-        told = {"name": node.name, "grpc": node.grpc, "s3": node.s3, "admin": node.admin}
-        known.update({name: value for name, value in told.items() if value})
+        fields = {"name": node.name, "grpc": node.grpc, "s3": node.s3, "admin": node.admin}
+        known.update({name: value for name, value in fields.items() if value})
     epoch = max(context.recovery_epoch, recovery_epoch)
     if list(rows.values()) == context.document["nodes"] and epoch == context.recovery_epoch:
         return False

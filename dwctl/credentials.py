@@ -61,9 +61,9 @@ def load_credentials(context: ClusterContext, *, now_ms: int | None = None) -> C
     Raises InvalidArgument (missing, empty or damaged file), PermissionDenied (a key that others can read),
     Unauthenticated (mismatched, from another cluster, expired, not yet valid).
     """
-    papers = read_credentials(context)
-    check_dates(papers, now_unix_ms() if now_ms is None else now_ms)
-    return papers
+    credentials = read_credentials(context)
+    check_dates(credentials, now_unix_ms() if now_ms is None else now_ms)
+    return credentials
 
 
 def read_credentials(context: ClusterContext) -> Credentials:
@@ -133,19 +133,19 @@ def read_token(path: Path) -> str:
     return word
 
 
-def check_dates(papers: Credentials, now_ms: int) -> None:
+def check_dates(credentials: Credentials, now_ms: int) -> None:
     """Raises Unauthenticated unless the certificate is valid now, by this machine's clock."""
-    if now_ms >= papers.ends_unix_ms:
+    if now_ms >= credentials.ends_unix_ms:
         raise Unauthenticated(
             "context.certificate_expired",
-            f"the certificate of operator {papers.name} expired at {when(papers.ends_unix_ms)}; "
+            f"the certificate of operator {credentials.name} expired at {when(credentials.ends_unix_ms)}; "
             f"it is now {when(now_ms)}",
             hint=f"{ANEW}; {CLOCK}",
         )
-    if now_ms < papers.begins_unix_ms:
+    if now_ms < credentials.begins_unix_ms:
         raise Unauthenticated(
             "context.certificate_not_yet_valid",
-            f"the certificate of operator {papers.name} is not valid before {when(papers.begins_unix_ms)}; "
+            f"the certificate of operator {credentials.name} is not valid before {when(credentials.begins_unix_ms)}; "
             f"it is now {when(now_ms)}",
             hint="set this machine's clock: it is probably behind",
         )

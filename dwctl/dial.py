@@ -59,7 +59,7 @@ class Dial:
         self._settled: set[str] = set()
         """Those that answered or refused."""
         self._tried_at = 0.0
-        self._told: SimpleQueue[tuple[str, Any]] = SimpleQueue()
+        self._events: SimpleQueue[tuple[str, Any]] = SimpleQueue()
 
     def answering(self) -> Iterator[Answering]:
         """Yields nodes as they answer, until nobody is left who may. Stale ones come last: they can only look."""
@@ -75,7 +75,7 @@ class Dial:
         while True:
             left = self._seconds_left()
             try:
-                address, call = self._told.get(timeout=left) if left > 0 else self._told.get_nowait()
+                address, call = self._events.get(timeout=left) if left > 0 else self._events.get_nowait()
             except Empty:
                 if not self._untried:
                     return
@@ -88,14 +88,14 @@ class Dial:
                     self._ask(address, wait=True)
             elif code not in _SILENT:
                 self._settled.add(address)
-                told = call.result() if code is grpc.StatusCode.OK else consensus_pb2.TellEpochReply()
+                reply = call.result() if code is grpc.StatusCode.OK else consensus_pb2.TellEpochReply()
                 yield Answering(
                     address=address,
                     channel=self._channels[address],
-                    epoch=told.epoch if code is grpc.StatusCode.OK else -1,
-                    authorities=told.authorities,
-                    stale=told.stale,
-                    version=told.version,
+                    epoch=reply.epoch if code is grpc.StatusCode.OK else -1,
+                    authorities=reply.authorities,
+                    stale=reply.stale,
+                    version=reply.version,
                 )
 
     def close(self) -> None:
@@ -111,7 +111,7 @@ class Dial:
         """The cheapest question there is. `wait`: until somebody listens there, instead of being told at once."""
         stub: Any = consensus_pb2_grpc.ConsensusStub(self._channels[address])
         call = stub.TellEpoch.future(consensus_pb2.TellEpochRequest(), timeout=CONNECT_SECONDS, wait_for_ready=wait)
-        call.add_done_callback(lambda call: self._told.put((address, call)))
+        call.add_done_callback(lambda call: self._events.put((address, call)))
 
     def _seconds_left(self) -> float:
         limits = (0.0, NEXT_SECONDS) if self._untried else (REFUSED_SECONDS, CONNECT_SECONDS)

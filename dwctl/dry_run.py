@@ -44,19 +44,19 @@ def withhold(request: Message | Iterator[Message]) -> None:
         raise InvalidArgument("dwctl.no_plan", "this is no job, so it has no plan", hint="leave --plan out")
     if current().dry_run:
         first = next(request) if isinstance(request, Iterator) else request
-        raise Withheld(f"send {first.DESCRIPTOR.name}", _told(first))
+        raise Withheld(f"send {first.DESCRIPTOR.name}", _shown_fields(first))
 
 
-def _told(message: Message) -> dict[str, Any]:
+def _shown_fields(message: Message) -> dict[str, Any]:
     """Returns the fields that are set, without secrets and without bytes."""
-    told: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for field, value in message.ListFields():
         if _SECRET.search(field.name):
-            told[field.name] = "(not shown)"
+            fields[field.name] = "(not shown)"
         elif isinstance(value, bytes):
-            told[field.name] = f"({len(value)} bytes)"
+            fields[field.name] = f"({len(value)} bytes)"
         elif field.message_type is None or field.message_type.GetOptions().map_entry:
-            told[field.name] = field_value(message, field)
+            fields[field.name] = field_value(message, field)
         else:
-            told[field.name] = [_told(one) for one in value] if field.is_repeated else _told(value)
-    return told
+            fields[field.name] = [_shown_fields(one) for one in value] if field.is_repeated else _shown_fields(value)
+    return fields

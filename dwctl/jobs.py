@@ -11,6 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,12 +19,11 @@ import typer
 from dwctl.invocation import current
 from dwctl.output import Output, confirm
 from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
-from dwctl.session import as_document, output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.views.job_display import Seen, Show, display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import jobs_pb2
 
 DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the plan, and do nothing.")]
@@ -44,16 +44,31 @@ OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
 """A job fails with these codes when another operator came first."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobOptions:
+    """How a job is started and followed."""
+
+    dry_run: DryRunFlag = False
+    force: ForceFlag = False
+    yes: YesFlag = False
+    wait: WaitFlag = True
+
+
+JobFlags = Annotated[JobOptions, "dry_run", "yes", "wait"]
+ForcibleJobFlags = Annotated[JobOptions, "dry_run", "force", "yes", "wait"]
+# These differ from the two above only by the order in the help.
+WaitFirstJobFlags = Annotated[JobOptions, "dry_run", "wait", "yes"]
+ForceFirstJobFlags = Annotated[JobOptions, "force", "dry_run", "yes", "wait"]
+ForceLastJobFlags = Annotated[JobOptions, "dry_run", "yes", "wait", "force"]
+
+
 def run_job(
-    client: AdminClient,
+    client: Client,
+    sink: Output,
     kind: str,
     arguments: Mapping[str, str],
+    flags: JobOptions,
     *,
-    dry_run: bool = False,
-    yes: bool = False,
-    wait: bool = True,
-    force: bool = False,
-    as_json: bool = False,
     more: More | None = None,
     destroys: str = "",
 ) -> jobs_pb2.JobInfo | None:
@@ -64,39 +79,44 @@ def run_job(
     Raises what planning and starting raise; DwError when the job failed, Conflict when it was cancelled, typer.Exit
     with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
     """
-    sink = output(as_json)
-    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
+    request = client.jobs_pb.StartJobRequest(
+        kind=kind, arguments=job_arguments(kind, arguments, sink), force=flags.force
+    )
     plan = ask_plan(client, request)
     agreed = _named_plan(client, plan)
-    if dry_run or current().dry_run:
+    if flags.dry_run or current().dry_run:
         _print_plan(plan, sink)
         return None
     for line in plan_lines(plan):
-        (sink if yes else sink.for_question()).note(line)
-    confirm(f"{kind}: go on?", yes=yes, name=destroys)
-    job = _start(client, request, agreed or (None if yes else agreed_to(plan)), sink, wait=wait)
-    ended = follow_job(client, job, as_json=as_json)
+        (sink if flags.yes else sink.for_question()).note(line)
+    confirm(f"{kind}: go on?", yes=flags.yes, name=destroys)
+    job = _start(client, request, agreed or (None if flags.yes else agreed_to(plan)), sink, wait=flags.wait)
+    ended = follow_job(client, sink, job)
     return concluded(ended, sink, more)
 
 
 def start_job(
-    client: AdminClient,
+    client: Client,
+    sink: Output,
     kind: str,
     arguments: Mapping[str, str],
     *,
     wait: bool = True,
     force: bool = False,
-    as_json: bool = False,
     agreed: str = "",
 ) -> str:
     """The job's id, for whoever shows its own plan or none. `agreed`: the hash of a plan that was shown."""
-    sink = output(as_json)
     request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
     if current().dry_run:
         _print_plan(ask_plan(client, request), sink)
         raise typer.Exit
     named = _named_plan(client, ask_plan(client, request)) if current().plan else None
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
+
+
+def given(**arguments: str) -> dict[str, str]:
+    """Returns the arguments of a job without those that were left empty."""
+    return {name: value for name, value in arguments.items() if value}
 
 
 def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
@@ -111,7 +131,7 @@ def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str
     return arguments
 
 
-def _named_plan(client: AdminClient, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
+def _named_plan(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
     """Returns the plan if --plan names it, and None without that option. Raises Conflict if it names another."""
     if not current().plan:
         return None
@@ -128,7 +148,7 @@ def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
 
 
 def _start(
-    client: AdminClient, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
+    client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
 ) -> str:
     request.plan_hash = agreed.hash if agreed else ""
     try:
@@ -154,9 +174,8 @@ def _start(
     return job
 
 
-def follow_job(client: AdminClient, job: str, *, as_json: bool) -> jobs_pb2.JobInfo:
+def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
     """The job once it is over, its way there shown. Raises as `states` does; an interrupt leaves it running."""
-    sink = output(as_json)
     last: jobs_pb2.JobInfo | None = None
     try:
         with display(sink) as show:
@@ -188,7 +207,7 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
         raise Conflict("job.cancelled", f"{job.job} was cancelled", hint=see, job=job.job)
 
 
-def states(client: AdminClient, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
+def states(client: Client, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
     """Yields the job whenever it changed, until it is over. Another node is asked when one goes away.
 
     Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, TypeVar
 
+from dwctl.output import Output
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 
 if TYPE_CHECKING:
@@ -48,6 +49,15 @@ def follow(
         time.sleep(REFRESH_SECONDS)
 
 
+def reporting_errors(sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
+    """Yields the answers, and prints the errors between them."""
+    for answer in answers:
+        if isinstance(answer, DwError):
+            sink.error(answer)
+        else:
+            yield answer
+
+
 def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[Answer, int], RenderableType]) -> None:
     """Redraws in place until interrupted. `draw` receives the number of lines available. While no node answers, the
     last page stays below a notice.
@@ -66,6 +76,6 @@ def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[
                 last = found
                 live.update(draw(last, console.height - 1), refresh=True)
             elif last is not None:
-                told = Text(f"not up to date, trying other nodes: {found.message}", style="bold red")
-                told.truncate(console.width, overflow="ellipsis")
-                live.update(Group(told, draw(last, console.height - 2)), refresh=True)
+                notice = Text(f"not up to date, trying other nodes: {found.message}", style="bold red")
+                notice.truncate(console.width, overflow="ellipsis")
+                live.update(Group(notice, draw(last, console.height - 2)), refresh=True)

@@ -156,8 +156,8 @@ class Output:
     def error(self, error: DwError) -> None:
         """What happened and what to do next, on stderr; as JSON too where scripts look."""
         if self.form in DOCUMENTS:
-            told = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
-            sys.stderr.write(forms.json_line({"error": {**told, "fields": error.fields}}) + "\n")
+            fields = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
+            sys.stderr.write(forms.json_line({"error": {**fields, "fields": error.fields}}) + "\n")
         else:
             tell(report(error))
 

@@ -77,17 +77,17 @@ def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> C
     """Returns the error that says how the plan differs, and which jobs run that may be the cause."""
     lines = _binding(now.lines, now.warnings, now.steps)
     if agreed.lines is None:
-        told = [f"now: {line}" for line in lines]
+        details = [f"now: {line}" for line in lines]
     else:
-        told = [f"- {line}" for line in agreed.lines if line not in lines]
-        told += [f"+ {line}" for line in lines if line not in agreed.lines]
-        told = told or ["it reads the same, but its arguments or details differ"]
+        details = [f"- {line}" for line in agreed.lines if line not in lines]
+        details += [f"+ {line}" for line in lines if line not in agreed.lines]
+        details = details or ["it reads the same, but its arguments or details differ"]
     with suppress(DwError):
         live = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(limit=JOBS_NAMED_MAX)).jobs
-        told += [f"running: {job.job} {job.kind}, started by {job.asked_by}" for job in live]
+        details += [f"running: {job.job} {job.kind}, started by {job.asked_by}" for job in live]
     return Conflict(
         "job.plan_changed",
-        "\n  ".join(["the plan has changed since it was shown, so nothing was started:", *told]),
+        "\n  ".join(["the plan has changed since it was shown, so nothing was started:", *details]),
         hint="look at it anew with --dry-run, then start it",
         hash=now.hash,
     )

@@ -47,23 +47,23 @@ class ProbeResult:
 
     address: str
     trouble: Trouble
-    told: str
+    finding: str
     hint: str
 
 
-def explain(addresses: Sequence[str], papers: Credentials) -> DwError:
+def explain(addresses: Sequence[str], ours: Credentials) -> DwError:
     """The error to report when none of `addresses` answered: the reason of each, and what to do about the worst."""
     chosen = addresses[:ADDRESSES_MAX]
     with tempfile.TemporaryDirectory(prefix="dwctl-") as folder:
         pair = f"{folder}/pair.pem"
         with open(pair, "xb", opener=_private) as stream:
-            stream.write(papers.key.rstrip() + b"\n" + papers.certificate)
+            stream.write(ours.key.rstrip() + b"\n" + ours.certificate)
         with ThreadPoolExecutor(len(chosen) or 1) as pool:
-            found = list(pool.map(lambda address: probe(address, papers, pair), chosen))
+            found = list(pool.map(lambda address: probe(address, ours, pair), chosen))
     return _report(found)
 
 
-def probe(address: str, papers: Credentials, pair: str) -> ProbeResult:
+def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
     """Look at one port; `pair` is a file with the operator's key and certificate."""
     try:
         connected = _connect(address)
@@ -76,21 +76,21 @@ def probe(address: str, papers: Credentials, pair: str) -> ProbeResult:
     try:
         with connected, _context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as spoken:
             theirs = spoken.getpeercert(binary_form=True)
-            wrong = _judge(address, theirs, papers)
+            wrong = _judge(address, theirs, ours)
             if wrong is None and not spoken.recv(1):  # Python 3.11.2 raises nothing at such an end
-                wrong = _refusal(address, ConnectionError(), papers)
+                wrong = _refusal(address, ConnectionError(), ours)
     except TimeoutError:
         return _silent(address, "takes connections and says nothing")
     except OSError as error:
         if theirs is not None:
-            return _refusal(address, error, papers)
+            return _refusal(address, error, ours)
         why = getattr(error, "reason", None) or error.strerror
         return _not_grpc(address) or _silent(address, f"breaks off: {why}")
     return wrong or _silent(address, "answers now, and broke off the call: it may be starting, or have too much to do")
 
 
-def _silent(address: str, told: str) -> ProbeResult:
-    return ProbeResult(address=address, trouble=Trouble.NO_ANSWER, told=told, hint=RUNNING)
+def _silent(address: str, finding: str) -> ProbeResult:
+    return ProbeResult(address=address, trouble=Trouble.NO_ANSWER, finding=finding, hint=RUNNING)
 
 
 def _context(pair: str) -> ssl.SSLContext:
@@ -103,7 +103,7 @@ def _context(pair: str) -> ssl.SSLContext:
     return context
 
 
-def _judge(address: str, theirs: bytes | None, papers: Credentials) -> ProbeResult | None:
+def _judge(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
     """What is wrong with the certificate the other side shows."""
     from cryptography import x509
 
@@ -113,43 +113,43 @@ def _judge(address: str, theirs: bytes | None, papers: Credentials) -> ProbeResu
         return ProbeResult(
             address=address,
             trouble=Trouble.NOT_GRPC,
-            told="is TLS, with a certificate that is no dwd node's",
+            finding="is TLS, with a certificate that is no dwd node's",
             hint=_WRONG_PORT,
         )
     cluster = identity[0]
-    if cluster != papers.cluster_id or not is_issued_by(certificate, papers.authority):
-        other = (
-            f"cluster {cluster}" if cluster != papers.cluster_id else "an authority that this context does not trust"
-        )
+    if cluster != ours.cluster_id or not is_issued_by(certificate, ours.authority):
+        other = f"cluster {cluster}" if cluster != ours.cluster_id else "an authority that this context does not trust"
         return ProbeResult(
             address=address,
             trouble=Trouble.OTHER_CLUSTER,
-            told=f"is a node of {other}; the context and its certificate are of cluster {papers.cluster_id}",
+            finding=f"is a node of {other}; the context and its certificate are of cluster {ours.cluster_id}",
             hint="choose the context of the cluster you mean (`dwctl context list`), or correct the address in it; "
             "after the cluster was given a new authority: `dwctl context trust FILE`, with authority.pem from the "
             "identity_dir of one of its nodes",
         )
     now, begins, ends = now_unix_ms(), certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begins.timestamp() * 1000:
-        told = f"shows a certificate that is not valid before {when(int(begins.timestamp() * 1000))}"
+        finding = f"shows a certificate that is not valid before {when(int(begins.timestamp() * 1000))}"
         hint = "set this machine's clock: it is probably behind"
     elif now >= ends.timestamp() * 1000:
-        told = f"shows a certificate that expired at {when(int(ends.timestamp() * 1000))}"
+        finding = f"shows a certificate that expired at {when(int(ends.timestamp() * 1000))}"
         hint = f"see the node's log and `dwd recover-identity`; {CLOCK}"
     else:
         return None
-    return ProbeResult(address=address, trouble=Trouble.THEIR_DATES, told=f"{told}; it is now {when(now)}", hint=hint)
+    return ProbeResult(
+        address=address, trouble=Trouble.THEIR_DATES, finding=f"{finding}; it is now {when(now)}", hint=hint
+    )
 
 
-def _refusal(address: str, error: OSError, papers: Credentials) -> ProbeResult:
+def _refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
     """It ended the connection at the sight of ours. grpc's servers do not say why; others send an alert."""
     reason = str(getattr(error, "reason", None) or "")
     alert = f" ({reason.replace('_', ' ').lower()})" if "ALERT" in reason else ""
     return ProbeResult(
         address=address,
         trouble=Trouble.REFUSES_US,
-        told=f"ends the connection when it sees the certificate of operator {papers.name}{alert}, which is valid here "
-        f"until {when(papers.ends_unix_ms)}: it trusts another authority, or its clock is another",
+        finding=f"ends the connection when it sees the certificate of operator {ours.name}{alert}, which is valid here "
+        f"until {when(ours.ends_unix_ms)}: it trusts another authority, or its clock is another",
         hint=f"compare the node's clock with this machine's ({when(now_unix_ms())}); if both are right, {ANEW}",
     )
 
@@ -169,13 +169,16 @@ def _not_grpc(address: str) -> ProbeResult | None:
     except OSError:
         return None
     return ProbeResult(
-        address=address, trouble=Trouble.NOT_GRPC, told="is an HTTP server without TLS, no gRPC port", hint=_WRONG_PORT
+        address=address,
+        trouble=Trouble.NOT_GRPC,
+        finding="is an HTTP server without TLS, no gRPC port",
+        hint=_WRONG_PORT,
     )
 
 
 def _report(found: Iterable[ProbeResult]) -> DwError:
     by_worst = sorted(found, key=lambda finding: finding.trouble)
-    reasons = "".join(f"\n  {finding.address} {finding.told}" for finding in by_worst)
+    reasons = "".join(f"\n  {one.address} {one.finding}" for one in by_worst)
     if not by_worst:
         return InvalidArgument("context.no_nodes", "the context names no node", hint="`dwctl context list` shows them")
     worst = by_worst[0]

@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.output import Output
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.session import Client, as_document
 from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import lifecycle_pb2
 
 HolderArgument = Annotated[str, typer.Argument(help="Whose quota it is.")]
@@ -32,50 +31,38 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
 
     @app.command("quota", help=about, epilog=f"Example: {example}")
     def quota(
+        client: Client,
+        sink: Output,
         name: HolderArgument,
         size: BytesOption = "",
         objects: ObjectsOption = 0,
         none: NoneFlag = False,
         all_regions: AllRegionsFlag = False,
-        context: ContextOption = None,
-        as_json: JsonFlag = False,
     ) -> None:
-        with admin(context) as client:
-            _quota(
-                client,
-                output(as_json),
+        """Show the quota, or set it where anything is said. What is not said has no limit."""
+        if none and (size or objects):
+            raise InvalidArgument("quota.arguments", "a quota is set, or taken back")
+        if none or size or objects:
+            request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
                 name=name,
-                size=size,
+                bytes=parse_bytes(size) if size else 0,
                 objects=objects,
-                none=none,
                 all_regions=all_regions,
             )
+            found = client.change(client.lifecycle.SetQuota, request)
+        else:
+            found = client.ask(
+                client.lifecycle.ShowQuota,
+                client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
+            )
+        scope = "over all regions" if all_regions else "in this cluster"
+        sink.value(as_document(found), f"{holder} {name} {scope}: {quota_words(found)}")
+        if found.uncounted_buckets:
+            sink.note(f"buckets that are not counted, because their regions do not answer: {found.uncounted_buckets}")
 
 
-def _quota(
-    client: AdminClient, sink: Output, *, holder: str, name: str, size: str, objects: int, none: bool, all_regions: bool
-) -> None:
-    """Show the quota, or set it where anything is said. What is not said has no limit."""
-    if none and (size or objects):
-        raise InvalidArgument("quota.arguments", "a quota is set, or taken back")
-    if none or size or objects:
-        request = client.lifecycle_pb.SetQuotaRequest(
-            holder=holder, name=name, bytes=parse_bytes(size) if size else 0, objects=objects, all_regions=all_regions
-        )
-        found = client.change(client.lifecycle.SetQuota, request)
-    else:
-        found = client.ask(
-            client.lifecycle.ShowQuota,
-            client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
-        )
-    scope = "over all regions" if all_regions else "in this cluster"
-    sink.value(as_document(found), f"{holder} {name} {scope}: {quota_words(found)}")
-    if found.uncounted_buckets:
-        sink.note(f"buckets that are not counted, because their regions do not answer: {found.uncounted_buckets}")
-
-
-def ask_bucket_quota(client: AdminClient, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
+def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
     """None where the node runs an earlier dwd, which knows no quotas."""
     request = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name, all_regions=all_regions)
     try:

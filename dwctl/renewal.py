@@ -32,21 +32,21 @@ RETRY_SECONDS = 600.0
 def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
     """Renew the certificate if two thirds of its life are over. Raises nothing."""
     try:
-        papers = read_credentials(cluster)
-        if not papers.is_due(now_unix_ms()) or _was_tried(cluster):
+        credentials = read_credentials(cluster)
+        if not credentials.is_due(now_unix_ms()) or _was_tried(cluster):
             return
         _note_try(cluster)
-        renew(client, cluster, papers, seconds=RENEW_SECONDS)
+        renew(client, cluster, credentials, seconds=RENEW_SECONDS)
         _tried(cluster).unlink(missing_ok=True)
     except (DwError, OSError):
         return
 
 
 def renew(
-    client: AdminClient, cluster: ClusterContext, papers: Credentials, *, seconds: float
+    client: AdminClient, cluster: ClusterContext, credentials: Credentials, *, seconds: float
 ) -> operators_pb2.IssuedOperator:
     """Get a new certificate for the present key and put it in the place of the old one. Raises DwError."""
-    request = client.operators_pb.RenewOperatorRequest(certificate_request=certificate_request(papers.key))
+    request = client.operators_pb.RenewOperatorRequest(certificate_request=certificate_request(credentials.key))
     issued = client.ask(client.operators.RenewOperator, request, seconds=seconds)
     learn_authorities(cluster, issued.authority)  # first: it holds what signed the certificate
     _write(cluster.certificate, issued.certificate)

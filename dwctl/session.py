@@ -6,13 +6,13 @@ grpc and protobuf together take a third of a second to import; they are imported
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import typer
 
 from dwctl.context import ClusterContext, NodeEntry, find_cluster, learn
-from dwctl.output import Output
 from dwd.base import documents
 
 if TYPE_CHECKING:
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import admin_pb2
 
+Client: TypeAlias = "AdminClient"
+"""Names the client's type without importing grpc. A verb with a parameter of this type is given a `LazyClient`."""
 JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
 ContextOption = Annotated[
     str | None,
@@ -35,6 +37,19 @@ GroupArgument = Annotated[int, typer.Argument(min=0, max=GROUP_MAX, help="The gr
 RegionArgument = Annotated[str, typer.Argument(help="The region's name, like eu.")]
 STATUS_SECONDS = 10.0
 """For a status: the node that is asked asks all others, and waits for each a few seconds at most."""
+
+
+class LazyClient:
+    """Stands for an `AdminClient`, and connects at its first use. So a verb can refuse bad input, or ask, before that.
+
+    Hazard: the first use must come before the verb starts threads, and outside of any handler of DwError.
+    """
+
+    def __init__(self, cleanup: ExitStack, context: str | None) -> None:
+        self._connect = cache(lambda: cleanup.enter_context(admin(context)))
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connect(), name)
 
 
 @contextmanager
@@ -64,20 +79,16 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
         fill_zeros(found.usage)
         fill_zeros(found.redundancy)
     heard = [*(node for node in found.nodes if node.version), *(device for device in found.devices if device.path)]
-    for told in heard:
-        fill_zeros(told)
+    for message in heard:
+        fill_zeros(message)
     if client.cluster is not None:
         nodes = (NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in found.nodes)
         learn(client.cluster, nodes, recovery_epoch=found.recovery_epoch)
     return found
 
 
-def fill_zeros(told: Message) -> None:
+def fill_zeros(message: Message) -> None:
     """Put zeros where an earlier daemon left them out: today what is absent is not known."""
-    for field in told.DESCRIPTOR.fields:
-        if field.has_presence and field.message_type is None and not told.HasField(field.name):
-            setattr(told, field.name, field.default_value)
-
-
-def output(as_json: bool) -> Output:
-    return Output(as_json=as_json)
+    for field in message.DESCRIPTOR.fields:
+        if field.has_presence and field.message_type is None and not message.HasField(field.name):
+            setattr(message, field.name, field.default_value)

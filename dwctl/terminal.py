@@ -18,9 +18,9 @@ _CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": 
 
 def width_of(stream: TextIO) -> int:
     """Returns the columns of now, so that output follows a terminal that is resized. $COLUMNS overrides them."""
-    told = os.environ.get("COLUMNS", "")
-    if told.isdecimal():
-        return max(COLUMNS_MIN, int(told))
+    last_note = os.environ.get("COLUMNS", "")
+    if last_note.isdecimal():
+        return max(COLUMNS_MIN, int(last_note))
     columns = os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
     return max(COLUMNS_MIN, columns or COLUMNS_UNKNOWN)
 

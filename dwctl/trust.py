@@ -19,15 +19,15 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 
-def learn_authorities(context: ClusterContext, told: bytes) -> bool:
+def learn_authorities(context: ClusterContext, received: bytes) -> bool:
     """Trust the authorities (PEM) that a node of the cluster named. False when that is nothing new, or the file is not
     ours to write: then the next call learns it.
     """
     try:
         present = read_keys(context.authority)
-        if not told or told == present:
+        if not received or received == present:
             return False
-        merged = merge(present, told)
+        merged = merge(present, received)
         if merged == present:
             return False
         write_whole(context.authority, merged.decode("ascii"), mode=0o600)
@@ -39,8 +39,8 @@ def learn_authorities(context: ClusterContext, told: bytes) -> bool:
 def trust_file(context: ClusterContext, file: Path) -> int:
     """Trust the authorities in a PEM file that came from a node's host; how many. Raises InvalidArgument."""
     try:
-        told = read_keys(file)
-        merged = merge(b"", told)
+        received = read_keys(file)
+        merged = merge(b"", received)
         write_whole(context.authority, merged.decode("ascii"), mode=0o600)
     except OSError as error:
         raise InvalidArgument("context.unreadable", f"cannot use {error.filename or file}: {error.strerror}") from error
@@ -70,11 +70,11 @@ def is_certificate_of(context: ClusterContext, authority: str) -> bool:
     return False
 
 
-def merge(present: bytes, told: bytes) -> bytes:
+def merge(present: bytes, received: bytes) -> bytes:
     """What is told first, then what is present and newer than all of that. Raises ValueError for what is no PEM."""
     from cryptography import x509
 
-    named = x509.load_pem_x509_certificates(told)
+    named = x509.load_pem_x509_certificates(received)
     newest = max(one.not_valid_before_utc for one in named)
     had = x509.load_pem_x509_certificates(present) if present else []
     kept = [one for one in had if one.not_valid_before_utc > newest]

@@ -127,9 +127,9 @@ def _seconds(text: str) -> int:
 
 
 def _withhold_local(verb: str, given: dict[str, Any]) -> None:
-    told = {
+    fields = {
         name: " ".join(map(str, value)) if isinstance(value, list | tuple) else str(value)
         for name, value in given.items()
         if value and name != "as_json"
     }
-    raise Withheld(effects.LOCAL[verb], told)
+    raise Withheld(effects.LOCAL[verb], fields)

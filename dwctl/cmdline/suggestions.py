@@ -26,14 +26,14 @@ SYNONYMS = {
 def suggestions(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:
     """Returns commands that `words` may mean. `known` are the words before them, which were understood."""
     paths = [tuple(command.split()) for command in commands]
-    said = [word for word in words if not word.startswith("-")][:2]
-    if not said:
+    typed = [word for word in words if not word.startswith("-")][:2]
+    if not typed:
         return []
-    found = _near(tuple(known), said, paths)
+    found = _near(tuple(known), typed, paths)
     if not known:
-        swapped = _near((), said[::-1], paths) if len(said) > 1 else []
+        swapped = _near((), typed[::-1], paths) if len(typed) > 1 else []
         # A verb before its noun ("list buckets") comes first; a verb without one ("drain n2") comes last.
-        found = [path for path in swapped if len(path) > 1] or found or [p for p in paths if p[-1] == said[0]]
+        found = [path for path in swapped if len(path) > 1] or found or [p for p in paths if p[-1] == typed[0]]
     return [" ".join(path) for path in found[:SUGGESTIONS_MAX]]
 
 

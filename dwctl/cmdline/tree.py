@@ -10,6 +10,7 @@ from typing import Any
 
 import typer
 
+from dwctl.cmdline.parameters import expanded
 from dwctl.cmdline.plain import read_plainly
 from dwctl.cmdline.shared import equip
 
@@ -28,13 +29,18 @@ class Found:
 
 def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     """Returns the root command with equipped verbs. If `words` name a verb, the others are left out to save time."""
-    root = typer.main.get_command(_only(app, words))
+    root = declared(_only(app, words))
     root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
     for verb, command in verbs(root):
         command.add_help_option = False
         equip(verb, command)
         read_plainly(command, verb)
     return root
+
+
+def declared(app: typer.Typer) -> Any:
+    """Returns the root command with only the options that the verbs' parameters stand for."""
+    return typer.main.get_command(_expanded(app))
 
 
 def below(command: Any) -> dict[str, Any]:
@@ -84,6 +90,18 @@ def _only(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
     for group in made.registered_groups:
         group.typer_instance = group.typer_instance and _only(group.typer_instance, words[1:])
     return made if made.registered_commands or made.registered_groups else app
+
+
+def _expanded(app: typer.Typer) -> typer.Typer:
+    made = copy(app)
+    made.registered_commands = [copy(one) for one in app.registered_commands]
+    made.registered_groups = [copy(one) for one in app.registered_groups]
+    for command in made.registered_commands:
+        if command.callback:
+            command.callback = expanded(command.callback)
+    for group in made.registered_groups:
+        group.typer_instance = group.typer_instance and _expanded(group.typer_instance)
+    return made
 
 
 def _name(command: Any) -> str:

@@ -12,7 +12,8 @@ from dwctl import context as contexts
 from dwctl.credentials import now_unix_ms, read_credentials
 from dwctl.files import blaming
 from dwctl.login import log_in, who_am_i
-from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin, cluster_status
 from dwctl.tables import table
 from dwctl.text import when
 from dwctl.trust import trust_file
@@ -24,11 +25,11 @@ app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl context list")
-def list_(as_json: JsonFlag = False) -> None:
+def list_(sink: Output) -> None:
     """List the known clusters."""
     known = contexts.contexts()
     rows = ((name, "yes" if current else "-", path) for name, (path, current) in known.items())
-    output(as_json).table(
+    sink.table(
         table("contexts", ("name", "current", "cluster"), rows),
         {"contexts": [{"name": n, "cluster": p, "current": c} for n, (p, c) in known.items()]},
     )
@@ -36,9 +37,9 @@ def list_(as_json: JsonFlag = False) -> None:
 
 @app.command(epilog="Example: dwctl context use /var/lib/dwd/operator --name prod")
 def use(
+    sink: Output,
     cluster: Annotated[str, typer.Argument(help="A cluster.json, its directory, or a context name.")],
     name: Annotated[str, typer.Option(help="The name to remember it by; default: the cluster's.")] = "",
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a cluster the default."""
     path = contexts.resolve(cluster)
@@ -46,22 +47,22 @@ def use(
     called = str(found.document.get("cluster", ""))
     chosen = name or (called if called and Path(called).name == called else path.resolve().parent.name)
     chosen = contexts.remember(chosen, path)
-    output(as_json).value({"context": chosen, "cluster": str(path.resolve())}, f"dwctl now talks to {chosen} ({path})")
+    sink.value({"context": chosen, "cluster": str(path.resolve())}, f"dwctl now talks to {chosen} ({path})")
 
 
 @app.command(epilog="Example: dwctl context login 10.0.0.7:7401 --authority authority.pem --out prod")
 def login(
+    sink: Output,
     address: Annotated[list[str], typer.Argument(help="HOST:PORT where nodes take tokens: their listen.tokens.")],
     authority: Annotated[Path, typer.Option(help="authority.pem from the identity_dir of one of the nodes.")],
     out: Annotated[Path, typer.Option(help="The directory that keeps the context, with the token's secret.")],
-    as_json: JsonFlag = False,
 ) -> None:
     """Call a cluster with a token instead of a certificate. The secret is read from standard input."""
     with blaming("standard input", code="context.no_token"):
         word = typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
     who = log_in(address, authority, word, out)
     chosen = contexts.remember(out.resolve().name, out / "cluster.json")
-    output(as_json).value(
+    sink.value(
         {"context": chosen, "token": who.name, "role": who.role},
         f"dwctl now talks to {chosen} as {who.role}, until {when(who.ends_unix_ms)}",
     )
@@ -69,25 +70,25 @@ def login(
 
 @app.command(epilog="Example: dwctl context forget lab")
 def forget(
-    name: Annotated[str, typer.Argument(help="A context, as `dwctl context list` names it.")], as_json: JsonFlag = False
+    sink: Output, name: Annotated[str, typer.Argument(help="A context, as `dwctl context list` names it.")]
 ) -> None:
     """Forget a context; the cluster itself stays as it is."""
     if name not in contexts.contexts():
         raise NotFound("context.not_found", f"no context {name!r}", hint="`dwctl context list` shows the contexts")
     contexts.forget_name(name)
-    output(as_json).value({"forgotten": name}, f"forgot context {name}")
+    sink.value({"forgotten": name}, f"forgot context {name}")
 
 
 @app.command(epilog="Example: dwctl context find 10.0.0.7:7400")
 def find(
+    sink: Output,
     address: Annotated[list[str], typer.Argument(help="HOST:PORT of a node's gRPC listener; any one that answers.")],
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Find the cluster's nodes again, by one of them, when they all have other addresses than dwctl knows."""
     with admin(context, at=address) as client:
         nodes = sorted(cluster_status(client).nodes, key=lambda node: natural(node.name))
-    output(as_json).value(
+    sink.value(
         {"nodes": [{"id": node.id, "name": node.name, "grpc": node.grpc} for node in nodes]},
         f"{len(nodes)} nodes are known now: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
     )
@@ -95,56 +96,56 @@ def find(
 
 @app.command(epilog="Example: dwctl context trust /tmp/authority.pem")
 def trust(
+    sink: Output,
     file: Annotated[Path, typer.Argument(help="authority.pem from the identity_dir of one of the cluster's nodes.")],
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Trust the authorities in FILE: for a dwctl that was away while the cluster was given a new one."""
     cluster = contexts.find_cluster(context)
     count = trust_file(cluster, file)
     named = "authority is" if count == 1 else "authorities are"
-    output(as_json).value({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} trusted now")
+    sink.value({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} trusted now")
 
 
 @app.command(epilog="Example: dwctl context show")
-def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(sink: Output, context: ContextOption = None) -> None:
     """Show who you are: cluster, operator, role, and how long your certificate lasts."""
     found = contexts.find_cluster(context)
     if found.token is not None:
-        _show_token(found, as_json)
+        _show_token(sink, found)
         return
-    papers = read_credentials(found)
+    credentials = read_credentials(found)
     role, trouble = _role(found)
-    left = papers.seconds_left(now_unix_ms())
+    left = credentials.seconds_left(now_unix_ms())
     document = {
         "cluster": str(found.document.get("cluster", "")),
-        "cluster_id": papers.cluster_id,
+        "cluster_id": credentials.cluster_id,
         "path": str(found.path),
-        "operator": papers.name,
+        "operator": credentials.name,
         "role": role,
-        "ends_unix_ms": papers.ends_unix_ms,
+        "ends_unix_ms": credentials.ends_unix_ms,
         "days_left": round(left / DAY_SECONDS, 2),
         "nodes": [node.grpc for node in found.nodes],
         "trouble": trouble.message if trouble is not None else "",
     }
-    until = f"until {when(papers.ends_unix_ms)}" if left > 0 else f"since {when(papers.ends_unix_ms)}"
+    until = f"until {when(credentials.ends_unix_ms)}" if left > 0 else f"since {when(credentials.ends_unix_ms)}"
     human = (
-        f"cluster      {document['cluster']} ({papers.cluster_id})\n"
+        f"cluster      {document['cluster']} ({credentials.cluster_id})\n"
         f"context      {found.path}\n"
-        f"operator     {papers.name}\n"
+        f"operator     {credentials.name}\n"
         f"role         {role or 'not known: no node told it'}\n"
         f"certificate  {time_left(left)}, {until}\n"
         f"nodes        {', '.join(node.grpc for node in found.nodes)}"
     )
-    output(as_json).value(document, human)
+    sink.value(document, human)
     if trouble is not None:
         raise trouble
 
 
-def _show_token(cluster: contexts.ClusterContext, as_json: bool) -> None:
+def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:
     who, nodes = who_am_i(cluster), [node.grpc for node in cluster.nodes]
     document = {"cluster_id": who.cluster_id, "path": str(cluster.path), "token": who.name, "role": who.role}
-    output(as_json).value(
+    sink.value(
         {**document, "ends_unix_ms": who.ends_unix_ms, "nodes": nodes},
         f"cluster      {who.cluster_id}\n"
         f"context      {cluster.path}\n"

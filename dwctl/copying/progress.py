@@ -86,9 +86,9 @@ class Meter:
 
     def __init__(self, tally: CopyProgress) -> None:
         self._tally = tally
-        self._told = 0
+        self._reported = 0
 
     def reach(self, position: int) -> None:
-        if position > self._told:
-            self._tally.passed(position - self._told)
-            self._told = position
+        if position > self._reported:
+            self._tally.passed(position - self._reported)
+            self._reported = position

@@ -187,9 +187,9 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
     """Raises Unavailable when one of the daemons has ended."""
     for node in nodes:
         if processes.live_pid(folder, node.name) is None:
-            said = processes.log_tail(folder, node.name)
+            text = processes.log_tail(folder, node.name)
             raise Unavailable(
-                "dev.daemon_ended", f"{node.name} ended while starting:\n{said}", hint=f"see {folder.log(node.name)}"
+                "dev.daemon_ended", f"{node.name} ended while starting:\n{text}", hint=f"see {folder.log(node.name)}"
             )
 
 
@@ -225,7 +225,7 @@ def status_of(address: str, path: str) -> int:
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
     """Until the groups have the voters this size allows and the layout spreads over every node's device."""
     deadline = time.monotonic() + scaled_timeout(SETTLE_SECONDS, plan.shards)
-    told = missing = "the first status"
+    last_note = missing = "the first status"
     report(f"waiting for {missing}")
     while time.monotonic() < deadline:
         try:
@@ -236,8 +236,8 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
                     missing = missing or unplaced(
                         client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest())
                     )
-                    if missing not in {"", told}:
-                        told = missing
+                    if missing not in {"", last_note}:
+                        last_note = missing
                         report(f"waiting for {missing}")
                     time.sleep(SETTLE_POLL_SECONDS if missing else 0)
         except DwError as error:

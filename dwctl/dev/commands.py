@@ -25,7 +25,8 @@ from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
 from dwctl.interrupts import interruptible
 from dwctl.jobs import job_arguments
-from dwctl.session import ContextOption, JsonFlag, output
+from dwctl.output import Output
+from dwctl.session import ContextOption
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
 from dwd.base.escaping import shell_word
@@ -64,6 +65,7 @@ def alone(folder: DevFolder) -> Iterator[None]:
 
 @app.command(epilog="Example: dwctl dev up --nodes 6 --profile rs-4-2 --dir data")
 def up(
+    sink: Output,
     *,
     nodes: Annotated[
         int | None, typer.Option(min=1, max=NODES_MAX, help="How many daemons; default: 6, or 3 in each region.")
@@ -85,15 +87,14 @@ def up(
     backup: BackupOption = "",
     policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
     drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
-    as_json: JsonFlag = False,
 ) -> None:
     """Start a cluster or a federation, or bring back one that was stopped. Returns once S3 answers on every node."""
     names = region_names(regions, witness)
     _check_zones(zones, nodes or 6, federation=bool(names))
-    folder, sink = DevFolder(root=directory), output(as_json)
-    at = job_arguments("backup.restore", {"at": at}, output(as_json))["at"]
-    said = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
-    founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names), drill=drill)
+    folder = DevFolder(root=directory)
+    at = job_arguments("backup.restore", {"at": at}, sink)["at"]
+    fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
+    founding = founding_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = supervision_of(folder, slots, release)
     with alone(folder), sink.steps() as report:
         if names or folder.federation.exists():
@@ -126,9 +127,9 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
     s3 = document["s3"]
     trust = f"  trust       {s3['ca_bundle']}\n" if "ca_bundle" in s3 else ""
     members = "".join(
-        f"  {name:<11} {'witness' if said['witness'] else said['s3']['endpoint']:<23} "
+        f"  {name:<11} {'witness' if member['witness'] else member['s3']['endpoint']:<23} "
         f"--context {shell_word(folder.root / name)}\n"
-        for name, said in document.get("regions", {}).items()
+        for name, member in document.get("regions", {}).items()
     )
     return (
         f"{counted(len(document['nodes']), 'node')} {'serves' if len(document['nodes']) == 1 else 'serve'}\n"
@@ -168,7 +169,7 @@ def run(
     directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
 ) -> None:
     """Run a cluster in the foreground with a live view; Ctrl-C stops it and keeps the data."""
-    folder, sink = DevFolder(root=directory), output(as_json=False)
+    folder, sink = DevFolder(root=directory), Output()
     if folder.federation.exists():
         raise InvalidArgument(
             "dev.is_federation",
@@ -201,7 +202,7 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
 
 
 @app.command(epilog="Example: dwctl dev status --dir data")
-def status(directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
     """Show the daemons: pid, state, whether they serve."""
     folder = folder_of(directory, context)
     found = [
@@ -232,7 +233,6 @@ def status(directory: DirOption = None, context: ContextOption = None, as_json: 
         )
         for name, v in found
     )
-    sink = output(as_json)
     sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in found]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
         sink.note(f"the relay between the regions does not run: dwctl dev up --dir {shell_word(folder.root)}")
@@ -242,67 +242,57 @@ app.command(epilog=environment.EXAMPLES)(environment.env)
 
 
 @app.command(epilog="Example: dwctl dev down --dir data")
-def down(directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def down(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
     """Stop every daemon; the data stays. Does nothing where nothing runs."""
     folder = folder_of(directory, context)
     names, killed = stop_all(folder)
     remark = f" ({', '.join(killed)} had to be killed)" if killed else ""
-    said = f"stopped {counted(len(names), 'node')}{remark}; the data is kept" if names else "nothing to stop"
-    output(as_json).value({"stopped": names, "killed": killed}, f"{folder.root}: {said}")
+    text = f"stopped {counted(len(names), 'node')}{remark}; the data is kept" if names else "nothing to stop"
+    sink.value({"stopped": names, "killed": killed}, f"{folder.root}: {text}")
 
 
 @app.command(epilog="Example: dwctl dev kill n2")
-def kill(
-    node: NodeArgument, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """End a daemon with SIGKILL, as a crash would."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGKILL)
     processes.wait_gone(chosen.folder, chosen.names, processes.STOP_SECONDS)
-    _done(chosen, "killed", as_json=as_json)
+    _done(sink, chosen, "killed")
 
 
 @app.command(epilog="Example: dwctl dev stop n2")
-def stop(
-    node: NodeArgument, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Stop a daemon in good order."""
     chosen = choose(folder_of(directory, context), node)
     processes.stop(chosen.folder, chosen.names)
-    _done(chosen, "stopped", as_json=as_json)
+    _done(sink, chosen, "stopped")
 
 
 @app.command(epilog="Example: dwctl dev start n2")
-def start(
-    node: NodeArgument, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def start(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Start a daemon and wait until it serves."""
     chosen = choose(folder_of(directory, context), node)
     for name in chosen.names:
         processes.start(chosen.folder, name)
     cluster.write_cluster(chosen.folder, chosen.plan)
-    cluster.wait_ready(chosen.folder, [n for n in chosen.plan.nodes if n.name in chosen.names], output(as_json).note)
-    _done(chosen, "started", as_json=as_json)
+    cluster.wait_ready(chosen.folder, [n for n in chosen.plan.nodes if n.name in chosen.names], sink.note)
+    _done(sink, chosen, "started")
 
 
 @app.command(epilog="Example: dwctl dev pause n2")
-def pause(
-    node: NodeArgument, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Freeze a daemon with SIGSTOP: it keeps its connections and says nothing."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGSTOP)
-    _done(chosen, "paused", as_json=as_json)
+    _done(sink, chosen, "paused")
 
 
 @app.command(epilog="Example: dwctl dev resume n2")
-def resume(
-    node: NodeArgument, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def resume(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Wake a paused daemon."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGCONT)
-    _done(chosen, "resumed", as_json=as_json)
+    _done(sink, chosen, "resumed")
 
 
 def _signal(chosen: Chosen, number: signal.Signals) -> None:
@@ -312,9 +302,9 @@ def _signal(chosen: Chosen, number: signal.Signals) -> None:
         processes.signal_node(chosen.folder, name, number)
 
 
-def _done(chosen: Chosen, what: str, *, as_json: bool) -> None:
+def _done(sink: Output, chosen: Chosen, what: str) -> None:
     cluster.write_cluster(chosen.folder, chosen.plan)
     if chosen.plan.region:
         federation.write_federation(DevFolder(root=chosen.folder.root.resolve().parent))
     state = processes.process_state(chosen.folder, chosen.names[0]).value
-    output(as_json).value({"node": chosen.label, "action": what, "state": state}, f"{chosen.label} {what}")
+    sink.value({"node": chosen.label, "action": what, "state": state}, f"{chosen.label} {what}")

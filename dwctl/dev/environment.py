@@ -12,8 +12,8 @@ import typer
 
 from dwctl.context import find_cluster
 from dwctl.dev.selection import DirOption, folder_of
-from dwctl.output import print_exact
-from dwctl.session import ContextOption, JsonFlag, output
+from dwctl.output import Output, print_exact
+from dwctl.session import ContextOption
 from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, s3_variables, shell_lines
 from dwd.base.errors import InvalidArgument
 
@@ -34,16 +34,16 @@ class Reader(StrEnum):
 
 
 def env(
+    sink: Output,
     reader: Annotated[Reader, typer.Option("--for", help="Who is to read it.")] = Reader.SHELL,
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Print what a shell, psql or an S3 client needs to use the development cluster. It holds the secret key."""
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
     facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
-    if as_json:
-        output(as_json).value(facts, "")
+    if sink.as_json:
+        sink.value(facts, "")
     else:
         print_exact("\n".join(_lines(reader, facts)))
 

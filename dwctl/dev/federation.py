@@ -9,19 +9,16 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.context import forget, read_cluster, remember
 from dwctl.dev import cluster, links, processes
 from dwctl.dev.federation_plan import RELAY, FederationPlan, FederationSpec, load_federation, plan_federation
 from dwctl.dev.layout import DevFolder, daemon_names, load_plan
 from dwctl.files import write_whole
-from dwctl.session import connected
+from dwctl.session import Client, connected
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
 from dwd.base.escaping import shell_word
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
 
 STEP_SECONDS = 90.0
 
@@ -93,14 +90,14 @@ def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
         "cluster": folder.root.resolve().name,
         "s3": each[first]["s3"],
         "operator": {name: f"{first}/{path}" for name, path in each[first]["operator"].items()},
-        "nodes": [node for said in each.values() for node in said["nodes"]],
+        "nodes": [node for member in each.values() for node in member["nodes"]],
         "regions": {
             name: {
-                "s3": {**said["s3"], **key},
+                "s3": {**member["s3"], **key},
                 "witness": name == plan.witness,
                 "context": str(folder.region(name).cluster.resolve()),
             }
-            for name, said in each.items()
+            for name, member in each.items()
         },
     }
     write_whole(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
@@ -122,7 +119,7 @@ def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -
             _reach(place, "waiting for the access key", partial(_knows_key, key), report)
 
 
-def _reach(place: DevFolder, what: str, attempt: Callable[[AdminClient], bool], report: cluster.Report) -> None:
+def _reach(place: DevFolder, what: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
     """Repeats `attempt` in a region until it says yes. Raises what will not pass, or Unavailable when time is up."""
     report(f"{place.root.name}: {what}")
     deadline, last = time.monotonic() + STEP_SECONDS, ""
@@ -144,12 +141,12 @@ def _reach(place: DevFolder, what: str, attempt: Callable[[AdminClient], bool], 
     )
 
 
-def _members(client: AdminClient) -> set[str]:
+def _members(client: Client) -> set[str]:
     found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     return {region.name for region in found.regions}
 
 
-def _all_ready(plan: FederationPlan, client: AdminClient) -> bool:
+def _all_ready(plan: FederationPlan, client: Client) -> bool:
     found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     return {region.name for region in found.regions if not region.seeding} >= set(plan.regions)
 
@@ -158,7 +155,7 @@ def _endpoints(place: DevFolder) -> list[str]:
     return [node.regions for node in load_plan(place).nodes]
 
 
-def _found(place: DevFolder, client: AdminClient) -> bool:
+def _found(place: DevFolder, client: Client) -> bool:
     name = place.root.name
     if name not in _members(client):
         client.change(
@@ -167,7 +164,7 @@ def _found(place: DevFolder, client: AdminClient) -> bool:
     return True
 
 
-def _join(founder: DevFolder, place: DevFolder, client: AdminClient, *, witness: bool) -> bool:
+def _join(founder: DevFolder, place: DevFolder, client: Client, *, witness: bool) -> bool:
     name = place.root.name
     if name not in _members(client):
         with connected(read_cluster(founder.cluster)) as inviter:
@@ -181,6 +178,6 @@ def _join(founder: DevFolder, place: DevFolder, client: AdminClient, *, witness:
     return True
 
 
-def _knows_key(key: str, client: AdminClient) -> bool:
+def _knows_key(key: str, client: Client) -> bool:
     users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     return any(found.id == key for user in users for found in user.keys)

@@ -57,12 +57,12 @@ class FederationPlan:
         return wanted.lower()
 
 
-def region_names(said: str, witness: str) -> tuple[str, ...]:
+def region_names(text: str, witness: str) -> tuple[str, ...]:
     """Returns the names that --regions means, a witness last, or none for a single cluster. Raises InvalidArgument."""
-    if said == "1" and not witness:
+    if text == "1" and not witness:
         return ()
     counted = {str(count): USUAL_NAMES[:count] for count in range(2, REGIONS_MAX + 1)}
-    names = counted.get(said) or tuple(name.strip() for name in said.split(","))
+    names = counted.get(text) or tuple(name.strip() for name in text.split(","))
     hint = "for example: --regions eu,us,ap --witness ap"
     if not 2 <= len(set(names)) == len(names) <= REGIONS_MAX or not all(map(_NAME.fullmatch, names)):
         raise InvalidArgument(
@@ -78,8 +78,10 @@ def region_names(said: str, witness: str) -> tuple[str, ...]:
 def load_federation(folder: DevFolder) -> FederationPlan:
     """Raises NotFound when the folder holds no federation, InvalidArgument when its plan is damaged."""
     try:
-        said = json.loads(folder.federation.read_text())
-        return FederationPlan(regions=tuple(said["regions"]), witness=said["witness"], relay_port=said["relay_port"])
+        document = json.loads(folder.federation.read_text())
+        return FederationPlan(
+            regions=tuple(document["regions"]), witness=document["witness"], relay_port=document["relay_port"]
+        )
     except OSError as error:
         raise NotFound(
             "dev.no_federation",

@@ -147,7 +147,7 @@ def load_plan(folder: DevFolder) -> Plan:
             devices=int(document.get("devices", 1)),
             region=document.get("region", ""),
             proxies=tuple(document.get("proxies", ())),
-            supervision=Supervision(**said) if (said := document.get("supervision")) else None,
+            supervision=Supervision(**text) if (text := document.get("supervision")) else None,
         )
     except OSError as error:
         raise NotFound(
@@ -168,10 +168,10 @@ def _as_configured(folder: DevFolder, node: DevNode) -> DevNode:
     """The node where its settings put it. A file that cannot be read says nothing: its daemon will tell."""
     try:
         listen = tomllib.loads(read_text(folder.config(node.name))).get("listen", {})
-        said = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
+        fields = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
     except (OSError, ValueError, TypeError, AttributeError):
         return node
-    return replace(node, **{"advertise": "", **said})
+    return replace(node, **{"advertise": "", **fields})
 
 
 def daemon_names(folder: DevFolder) -> list[str]:
@@ -280,7 +280,7 @@ def _port_range() -> range:
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     """Writes the node's dwd.toml. Unless a flag asks for it, no key may allow what an installed node refuses."""
-    door = _postgres_name(folder, plan, node)
+    listener = _postgres_name(folder, plan, node)
     lines = [
         "# Written anew by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
         "[node]",
@@ -304,8 +304,8 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "[s3]",
         f"default_profile = {json.dumps(plan.profile)}",
         "",
-        *([f"[{door}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
-        *_tls_lines(folder, node, door),
+        *([f"[{listener}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
+        *_tls_lines(folder, node, listener),
         "[blocks]",
         "layout_settle_seconds = 0.5",
         "layout_retire_seconds = 5.0",
@@ -326,12 +326,12 @@ def _postgres_name(folder: DevFolder, plan: Plan, node: DevNode) -> str:
     return "postgres" if marker.exists() and json.loads(marker.read_text())["format"] != 1 else "sql"
 
 
-def _tls_lines(folder: DevFolder, node: DevNode, door: str) -> list[str]:
+def _tls_lines(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
     """Plain HTTP stays open beside TLS, so that one can see a bucket refuse it."""
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
-    sql = [f"{door}_certificate = {certificate}", f"{door}_key = {key}"] if node.sql else []
+    sql = [f"{listener}_certificate = {certificate}", f"{listener}_key = {key}"] if node.sql else []
     return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 

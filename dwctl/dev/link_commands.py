@@ -14,7 +14,8 @@ from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.links import LinkState, Pair, Rule
 from dwctl.dev.selection import DirOption, folder_of
-from dwctl.session import ContextOption, JsonFlag, output
+from dwctl.output import Output
+from dwctl.session import ContextOption
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
@@ -30,81 +31,79 @@ OtherOrAll = Annotated[str | None, typer.Argument(help="The region at the other 
 
 @app.command(epilog="Example: dwctl dev link show")
 def show(
+    sink: Output,
     one: OneOrAll = None,
     other: OtherOrAll = None,
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show each direction of the links, and the bytes that it has carried."""
     folder = folder_of(directory, context)
-    _show(folder, _pairs(folder, one, other), as_json=as_json)
+    _show(sink, folder, _pairs(folder, one, other))
 
 
 @app.command(epilog="Example: dwctl dev link cut eu us")
 def cut(
+    sink: Output,
     one: One,
     other: OtherOrAll = None,
     reset: Annotated[bool, typer.Option("--reset", help="Close connections, so that both ends know at once.")] = False,
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Let a link fall silent in both directions, or all links of a region."""
     state = LinkState.RESET if reset else LinkState.CUT
-    _change(folder_of(directory, context), one, other, lambda rule: replace(rule, state=state), as_json=as_json)
+    _change(sink, folder_of(directory, context), one, other, lambda rule: replace(rule, state=state))
 
 
 @app.command(name="one-way", epilog="Example: dwctl dev link one-way eu us")
-def one_way(
-    one: One, other: Other, directory: DirOption = None, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def one_way(sink: Output, one: One, other: Other, directory: DirOption = None, context: ContextOption = None) -> None:
     """Let the first region call the second and get answers, while calls of the second are lost."""
     folder = folder_of(directory, context)
     out, back = sorted(_pairs(folder, one, other), key=lambda pair: pair[0] != one.lower())
     links.change(
         folder, {out: lambda r: replace(r, state=LinkState.OPEN), back: lambda r: replace(r, state=LinkState.CUT)}
     )
-    _show(folder, [out, back], as_json=as_json)
+    _show(sink, folder, [out, back])
 
 
 @app.command(epilog="Example: dwctl dev link heal eu us")
 def heal(
+    sink: Output,
     one: OneOrAll = None,
     other: OtherOrAll = None,
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Open links again, without a delay or a limit."""
-    _change(folder_of(directory, context), one, other, lambda _: Rule(), as_json=as_json)
+    _change(sink, folder_of(directory, context), one, other, lambda _: Rule())
 
 
 @app.command(epilog="Example: dwctl dev link delay eu us 100")
 def delay(
+    sink: Output,
     one: One,
     other: Other,
     milliseconds: Annotated[int, typer.Argument(min=0, max=DELAY_MS_MAX, help="The time of a round trip.")],
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a link long: each direction takes half of the time."""
-    _change(folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2), as_json=as_json)
+    _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2))
 
 
 @app.command(epilog="Example: dwctl dev link rate eu us 125KB")
 def rate(
+    sink: Output,
     one: One,
     other: Other,
     size: Annotated[str, typer.Argument(help="Bytes a second in each direction; 0 is no limit.")],
     directory: DirOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a link narrow."""
     limit = parse_rate(size.removesuffix("/s"))  # here "Mb/s" has always meant bytes
-    _change(folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit), as_json=as_json)
+    _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
 
 
 def _pairs(folder: DevFolder, one: str | None, other: str | None) -> list[Pair]:
@@ -115,15 +114,13 @@ def _pairs(folder: DevFolder, one: str | None, other: str | None) -> list[Pair]:
     return [pair for pair in permutations(plan.regions, 2) if set(ends) <= set(pair)]
 
 
-def _change(
-    folder: DevFolder, one: str | None, other: str | None, edit: Callable[[Rule], Rule], *, as_json: bool
-) -> None:
+def _change(sink: Output, folder: DevFolder, one: str | None, other: str | None, edit: Callable[[Rule], Rule]) -> None:
     pairs = _pairs(folder, one, other)
     links.change(folder, dict.fromkeys(pairs, edit))
-    _show(folder, pairs, as_json=as_json)
+    _show(sink, folder, pairs)
 
 
-def _show(folder: DevFolder, pairs: list[Pair], *, as_json: bool) -> None:
+def _show(sink: Output, folder: DevFolder, pairs: list[Pair]) -> None:
     rules, carried = links.read_rules(folder), links.carried(folder)
     rows, documents = [], []
     for pair in pairs:
@@ -133,4 +130,4 @@ def _show(folder: DevFolder, pairs: list[Pair], *, as_json: bool) -> None:
         documents.append({"from": pair[0], "to": pair[1], **asdict(rule), "carried_bytes": carried[pair]})
     figures = (Column(name=name, is_number=True) for name in ("delay", "rate", "carried"))
     columns: tuple[str | Column, ...] = ("from", "to", Column(name="state", is_state=True), *figures)
-    output(as_json).table(table("links", columns, rows), {"links": documents})
+    sink.table(table("links", columns, rows), {"links": documents})

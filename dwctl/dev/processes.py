@@ -63,10 +63,10 @@ def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervisio
             hint="run the same command again",
         ) from error
     if done.returncode != 0:
-        said = (done.stderr or done.stdout).strip()
+        text = (done.stderr or done.stdout).strip()
         raise DwError(
             "dev.command_failed",
-            f"dwd {arguments[0]} failed: {said[-2_000:]}",
+            f"dwd {arguments[0]} failed: {text[-2_000:]}",
             hint="mend that, then run the same command again",
         )
     return done.stdout

@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.commands.features.backup.restore import KIND, restore_document
 from dwctl.context import read_cluster
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
 from dwctl.dev.layout import DevFolder, load_plan
 from dwctl.jobs import require_done, states
-from dwctl.session import connected
+from dwctl.session import Client, connected
 from dwd.base.errors import AlreadyExists, InvalidArgument, Unavailable
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
 
 
 def founding_options(
-    folder: DevFolder, said: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
+    folder: DevFolder, fields: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
 ) -> list[str]:
     """Returns the options of `dwd init` for a restore, or none. Raises InvalidArgument."""
-    options = [f"--{name}={value}" for name, value in said.items() if value] + ["--drill"] * drill
+    options = [f"--{name}={value}" for name, value in fields.items() if value] + ["--drill"] * drill
     if not options:
         return []
     if federation or folder.federation.exists():
@@ -43,16 +40,16 @@ def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
     """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
     with connected(read_cluster(folder.cluster)) as client:
         report("waiting for the restore to begin")
-        job, told = _begun(client, folder), ""
+        job, member = _begun(client, folder), ""
         for state in states(client, job, lambda _: None):
             if state.over:
                 require_done(state)
-            elif told != (told := state.blocker or state.step_name):
-                report(f"{job}: {told}")
+            elif member != (member := state.blocker or state.step_name):
+                report(f"{job}: {member}")
         return restore_document(client, job)
 
 
-def _begun(client: AdminClient, folder: DevFolder) -> str:
+def _begun(client: Client, folder: DevFolder) -> str:
     deadline = time.monotonic() + SETTLE_SECONDS
     order = folder.identity(load_plan(folder).nodes[0].name) / "restore.sealed"
     while time.monotonic() < deadline:

@@ -1,4 +1,4 @@
-"""Development clusters whose nodes run under supervisors, so that they can be upgraded. All share one shelf."""
+"""Development clusters whose nodes run under supervisors, so that they can be upgraded. They share the slots."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
         if release:
             raise InvalidArgument("dev.bad_release", "--release names a slot", hint="give --slots too")
         return None
-    shelf, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
+    directory, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
     if not installed or (release and Release.parse(release) not in installed):
         hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
         raise NotFound("dev.no_slot", f"{slots} holds no slot {release}".rstrip(), hint=hint)
     for place in clusters_of(folder).values():
-        if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(shelf)):
+        if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(directory)):
             hint = "leave --slots out, or give another --dir"
             raise Conflict(
                 "dev.other_slots", f"{folder.root} holds a cluster that does not run from {slots}", hint=hint
             )
-    return Supervision(slots=str(shelf), release=release or str(installed[0]))
+    return Supervision(slots=str(directory), release=release or str(installed[0]))

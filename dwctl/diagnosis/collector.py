@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.context import NodeEntry
 from dwctl.diagnosis import doctor_page
 from dwctl.diagnosis.archive import Archive
-from dwctl.session import as_document
+from dwctl.session import Client, as_document
 from dwctl.tables import Line, laid_out
 from dwctl.views import status_page
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -25,7 +25,6 @@ from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import admin_pb2
 
 PIECE_SECONDS = 10.0
@@ -40,7 +39,7 @@ NODE_PIECES = ("warnings.jsonl", "machine.json", SETTINGS, "stacks.txt", "log.js
 class Collector:
     """Fills one archive. `advance` is called once for each piece, even if it fails."""
 
-    def __init__(self, client: AdminClient, archive: Archive) -> None:
+    def __init__(self, client: Client, archive: Archive) -> None:
         self._client = client
         self._archive = archive
         self._unreached: dict[NodeEntry, list[str]] = {}
@@ -64,7 +63,7 @@ class Collector:
         elif name == "doctor":
             self._archive.add("doctor.txt", _text(doctor_page.lines(found, TEXT_COLUMNS, everything=True)))
 
-    def _node_piece(self, client: AdminClient, node: NodeEntry, name: str) -> None:
+    def _node_piece(self, client: Client, node: NodeEntry, name: str) -> None:
         path = f"nodes/{node.name or node.id}/{name}"
         try:
             if name == SETTINGS:
@@ -89,7 +88,7 @@ class Collector:
             _side_by_side([partial(self._node_piece, client, node, name) for name in names], lambda *_: None)
 
 
-def _questions(client: AdminClient) -> Iterator[tuple[str, Callable[..., Any], Message]]:
+def _questions(client: Client) -> Iterator[tuple[str, Callable[..., Any], Message]]:
     """Yields the pieces of the cluster as a whole. None of them holds a secret or the content of an object."""
     yield "status", client.stub.ClusterStatus, client.pb.ClusterStatusRequest()
     yield "doctor", client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest()

@@ -41,10 +41,10 @@ def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) 
 def summary(found: diagnosis_pb2.RunChecksReply) -> str:
     states = Counter(check.state for check in found.checks)
     order = ("critical", "warning", "advice", "incomplete", "skipped", "passed")
-    told = [counted(states[one], one) if one == "warning" else f"{states[one]} {one}" for one in order if states[one]]
+    parts = [counted(states[one], one) if one == "warning" else f"{states[one]} {one}" for one in order if states[one]]
     where = counted(found.nodes, "node")
     where = where if found.nodes_examined == found.nodes else f"{found.nodes_examined} of {where}"
-    return f"{len(found.checks)} checks on {where}: {', '.join(told)}"
+    return f"{len(found.checks)} checks on {where}: {', '.join(parts)}"
 
 
 def needs_attention(found: diagnosis_pb2.RunChecksReply) -> bool:

@@ -18,12 +18,11 @@ from dwctl.invocation import current
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
 from dwctl.runbooks import page
-from dwctl.session import admin
+from dwctl.session import Client, admin
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 LOOK_SECONDS = 0.5
@@ -68,7 +67,7 @@ class Follower:
                     raise OutcomeUnknown("job.not_over", message, hint=see, job=self._job) from error
             time.sleep(AGAIN_SECONDS)
 
-    def _watch(self, client: AdminClient) -> pb.RunbookRun:
+    def _watch(self, client: Client) -> pb.RunbookRun:
         asking = client.runbooks_pb.GetRunbookRunRequest
         while True:
             client.refresh_trust()  # the run may be replacing the authority
@@ -99,7 +98,7 @@ class Follower:
             self._shown[step.step] = news
             page.show_step(step)
 
-    def _run_script(self, client: AdminClient, step: pb.RunbookStep) -> None:
+    def _run_script(self, client: Client, step: pb.RunbookStep) -> None:
         word = client.runbooks_pb.RunbookWord(job=self._job, step=step.step)
         try:
             given = client.change(client.runbooks.ClaimRunbookScript, word)
@@ -116,14 +115,14 @@ class Follower:
                 client.change(client.runbooks.AbandonRunbookScript, word)
             raise
         if ended:
-            code, said = ended
-            word.negative, word.text = bool(code), f"{said}\nexit code {code}" if code else said
+            code, member = ended
+            word.negative, word.text = bool(code), f"{member}\nexit code {code}" if code else member
             self._unreported = word
 
-    def _is_cancelled(self, client: AdminClient, path: str) -> bool:
+    def _is_cancelled(self, client: Client, path: str) -> bool:
         """Checks the step, because a cancelled run still runs undo scripts. A script continues if no node answers."""
 
-        def ask(node: AdminClient) -> bool:
+        def ask(node: Client) -> bool:
             request = node.runbooks_pb.GetRunbookRunRequest(job=self._job, brief=True)
             run = node.ask(node.runbooks.GetRunbookRun, request, seconds=ASK_SECONDS)
             return run.over or any(one.step == path and one.state == "abandoned" for one in run.steps)

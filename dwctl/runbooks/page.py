@@ -47,11 +47,11 @@ def show_step(step: pb.RunbookStep) -> None:
         print_line(state + title + about)
     if step.text:  # it holds parameters and keys, which Markdown would alter
         print_line(indent(step.text.strip(), " " * MARGIN))
-    said = [
+    lines = [
         f"{one.by}, {when(one.unix_ms)}: {'' if one.agrees else 'no. '}{one.text or ('ok' if one.agrees else '')}"
         for one in step.replies
     ]
-    for line in filter(None, (*(f"earlier: {why}" for why in step.earlier), *said, step.error, step.next)):
+    for line in filter(None, (*(f"earlier: {why}" for why in step.earlier), *lines, step.error, step.next)):
         print_line(indent(line, " " * MARGIN))
 
 

@@ -48,8 +48,8 @@ class Trial:
         try:
             subprocess.run(command, env=environment, capture_output=True, timeout=COMMAND_SECONDS, check=True)
         except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
-            said = (error.stderr or b"").decode(errors="replace")[-1000:]
-            raise DwError("runbook.trial", f"`dwctl {words[0]} {words[1]}` failed in the trial: {said}") from None
+            text = (error.stderr or b"").decode(errors="replace")[-1000:]
+            raise DwError("runbook.trial", f"`dwctl {words[0]} {words[1]}` failed in the trial: {text}") from None
 
 
 @contextmanager

@@ -37,8 +37,8 @@ def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
     """Returns the same for a pipe, where nothing is drawn and nothing is cut."""
     status = found.status
     figures = (" ".join("".join(text for text, _ in line).split()) for line in (*_traffic(rates, 0), _healing(found)))
-    told = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
-    return [visible(line) for line in told]
+    texts = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
+    return [visible(line) for line in texts]
 
 
 def _title(found: diagnosis_pb2.Overview, width: int) -> Line:

@@ -97,9 +97,9 @@ def _panel(number: int, panel: Panel, rows: list[Row], view: View, width: int, c
     first = max(0, min(position - count // 2, len(rows) - count))
     on_screen = rows[first : first + count]
     column, descending = view.sorting(panel)
-    told = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
+    summary = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
     sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
-    lines = [_rule(f"{number + 1} {panel.name}" if live else panel.name, told, sorting, width, focused=focused)]
+    lines = [_rule(f"{number + 1} {panel.name}" if live else panel.name, summary, sorting, width, focused=focused)]
     if not on_screen:
         return lines
     sizes = _sizes(panel, on_screen, width - 2, keep=column)
@@ -141,9 +141,9 @@ def _cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
     return line[:-1]
 
 
-def _rule(title: str, told: str, remark: str, width: int, *, focused: bool) -> Line:
+def _rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> Line:
     style = "cyan" if focused else "dim"
-    left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {told} " if told else " ", "dim")]
+    left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {text} " if text else " ", "dim")]
     right: Line = [(f" {remark} ", "dim"), ("─", style)] if remark else []
     return spread(left, right if width_of_line([*left, *right]) < width else [], width, fill=("─", style))
 

@@ -210,14 +210,14 @@ def _behind(group: admin_pb2.GroupInfo) -> dict[str, int]:
 
 def _shard(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
     """Control and the audit trail have rows too, without load or size."""
-    standing = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
+    state = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
     if shard is not None and shard.job and group.leader:
-        standing = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
+        state = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
     voters = sorted((names.get(one.node, one.node) for one in group.members if one.role == "voter"), key=natural)
     row = (
         *(
             Cell(str(group.group) if group_kind(group.group) == "shard" else group_kind(group.group), "bold"),
-            standing,
+            state,
             Cell(names.get(group.leader, "-")),
         ),
         *_load(shard),
@@ -296,8 +296,8 @@ def _alert(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
         *(cells.seconds(max(0, now_unix_ms - alert.fired_unix_ms) / 1000), Cell(alert.summary)),
     )
     facts = {"seen": alert.explanation, "rule": alert.rule, "muted by": alert.muted_by, "what helps": alert.command}
-    told = (*((fact, text) for fact, text in facts.items() if text), ("see", f"dwctl why alert/{name}"))
-    return Row(key=name, cells=row, details=lambda: told)
+    rows = (*((fact, text) for fact, text in facts.items() if text), ("see", f"dwctl why alert/{name}"))
+    return Row(key=name, cells=row, details=lambda: rows)
 
 
 def event_row(number: int, event: events_pb2.Event) -> Row:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.features.metrics.figures import step_for, values_of
-from dwctl.session import STATUS_SECONDS, as_document
+from dwctl.session import STATUS_SECONDS, Client, as_document
 from dwctl.tables import Column, Line
 from dwctl.text import when
 from dwctl.top import cells
@@ -16,7 +16,6 @@ from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
 from dwd.base.units import natural
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import events_pb2, metrics_pb2
 
 SECONDS_MIN = 10
@@ -91,7 +90,7 @@ class Past:
         return values_of(found[0], self.courses) if found else []
 
 
-def ask(client: AdminClient, seconds: int, width: int) -> Past:
+def ask(client: Client, seconds: int, width: int) -> Past:
     def asked(which: list[tuple[str, str]], window: int, **span: int) -> metrics_pb2.QueryMetricsReply:
         queries = [_MEASURES[name] | {"by": [by] * bool(by), "window_seconds": window} for name, by in which]
         request = client.metrics_pb.QueryMetricsRequest(queries=queries, **span)

@@ -10,12 +10,11 @@ from typing import TYPE_CHECKING
 from dwctl import live_view
 from dwctl.invocation import current
 from dwctl.releases import is_before
-from dwctl.session import STATUS_SECONDS, admin, cluster_status
+from dwctl.session import STATUS_SECONDS, Client, admin, cluster_status
 from dwd.base.errors import DwError, OutcomeUnknown, VersionRefused
 from dwd.base.units import first_few, natural
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import upgrades_pb2
 
 KNOWN_SINCE = "1.1.0"
@@ -26,14 +25,14 @@ RETURN_SECONDS = 180.0
 
 
 @contextmanager
-def upgrade_client(context: str | None) -> Iterator[AdminClient]:
+def upgrade_client(context: str | None) -> Iterator[Client]:
     """Yields a client for a node with the upgrade API. Raises VersionRefused if none answers, and as `admin` does."""
     with admin(context) as first, _hop(first) as client:
         yield client
 
 
 @contextmanager
-def _hop(first: AdminClient) -> Iterator[AdminClient]:
+def _hop(first: Client) -> Iterator[Client]:
     from dwctl.client import connect
 
     if first.cluster is None or not is_before(first.version, KNOWN_SINCE):
@@ -53,7 +52,7 @@ def _hop(first: AdminClient) -> Iterator[AdminClient]:
         yield client
 
 
-def upgrade_status(first: AdminClient, number: int = 0) -> upgrades_pb2.UpgradeStatus:
+def upgrade_status(first: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus:
     """Returns the status. If no node has the upgrade API, derives it from the nodes and the jobs."""
     try:
         with _hop(first) as client:
@@ -66,7 +65,7 @@ def upgrade_status(first: AdminClient, number: int = 0) -> upgrades_pb2.UpgradeS
         return _from_outside(first, error)
 
 
-def _from_outside(client: AdminClient, why: DwError) -> upgrades_pb2.UpgradeStatus:
+def _from_outside(client: Client, why: DwError) -> upgrades_pb2.UpgradeStatus:
     status: upgrades_pb2.UpgradeStatus = client.upgrades_pb.UpgradeStatus(summary=why.message, next=why.hint)
     for one in sorted(cluster_status(client).nodes, key=lambda one: natural(one.name)):
         status.nodes.add(name=one.name, zone=one.zone, state=one.state, release=one.version)

@@ -149,11 +149,11 @@ def _tree(view: layout_pb2.LayoutView) -> Iterator[tuple[str, ...]]:
             yield (f"zone {zone or '-'}", *_numbers(members))
             below = _STEP
         for rack, in_rack in groupby(members, key=lambda d: d.rack):
-            inside, shelf = below, list(in_rack)
+            inside, rack_devices = below, list(in_rack)
             if has_racks:
-                yield (f"{below}rack {rack or '-'}", *_numbers(shelf))
+                yield (f"{below}rack {rack or '-'}", *_numbers(rack_devices))
                 inside += _STEP
-            yield from _nodes(shelf, inside)
+            yield from _nodes(rack_devices, inside)
 
 
 def _nodes(devices: Iterable[layout_pb2.LayoutDeviceView], below: str) -> Iterator[tuple[str, ...]]:

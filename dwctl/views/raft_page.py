@@ -52,19 +52,19 @@ def reasons(found: consensus_pb2.RaftStatusReply) -> list[str]:
     """Returns the problems. An unreachable node is reported once, not for each of its replicas."""
     names = names_of(found)
     silent = {n.id for n in found.nodes if n.state != "up"}
-    told = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
+    lines = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
     for node in found.nodes:
-        told += [f"node {node.name or node.id}: {trouble}" for trouble in _node_troubles(node)]
+        lines += [f"node {node.name or node.id}: {trouble}" for trouble in _node_troubles(node)]
     for group in found.groups:
         if not group.leader:
-            told.append(f"group {group.group} ({group.kind}) has no leader")
-        told += [f"group {group.group}: {m.own.alarm}" for m in group.members if m.own.alarm]
-        told += [
+            lines.append(f"group {group.group} ({group.kind}) has no leader")
+        lines += [f"group {group.group}: {m.own.alarm}" for m in group.members if m.own.alarm]
+        lines += [
             f"group {group.group}: the replica on {names.get(m.node, m.node)} is {_trouble(m)}"
             for m in group.members
             if _trouble(m) and not (m.state == "unreachable" and m.node in silent)
         ]
-    return told
+    return lines
 
 
 def _node_troubles(node: consensus_pb2.RaftNode) -> Iterator[str]:
@@ -195,7 +195,7 @@ def _list(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -
         span = _span(leading.own) if leading else "-"
         row = (str(group.group), group.kind, names.get(group.leader, group.leader) or "none", str(group.term))
         log = format_bytes(leading.own.log_bytes) if leading else "-"
-        told = ", ".join(_short(m, names) for m in _sorted(group.members, names))
+        text = ", ".join(_short(m, names) for m in _sorted(group.members, names))
         remarks = "".join(f" [{word}]" for word in _words(group))
         rows.append(
             (
@@ -207,7 +207,7 @@ def _list(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -
                 group.membership or "auto",
                 str(group.version) if group.version else "-",
                 _hash(leading),
-                told + remarks,
+                text + remarks,
             )
         )
     return table("groups", columns, rows)
@@ -286,7 +286,7 @@ def _members(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]
 
 
 def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[str, ...]:
-    told = m.HasField("own")
+    has_report = m.HasField("own")
     own = m.own
     role = f"{m.role}, outgoing" if m.outgoing else f"{m.role}, relayed" if m.relayed else m.role
     return (
@@ -294,11 +294,11 @@ def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[
         role,
         m.state,
         str(m.match_index) if m.match_index else "-",
-        str(own.applied_index) if told else "-",
+        str(own.applied_index) if has_report else "-",
         str(m.lag_entries) if m.match_index else "-",
-        str(own.term) if told else "-",
-        format_bytes(own.log_bytes) if told else "-",
-        _span(own) if told else "-",
+        str(own.term) if has_report else "-",
+        format_bytes(own.log_bytes) if has_report else "-",
+        _span(own) if has_report else "-",
         f"{m.last_contact_seconds:.1f} s" if 0 < m.last_contact_seconds < 1e9 else "-",
         _hash(m),
         str(m.priority),
@@ -319,9 +319,7 @@ def _hash(member: consensus_pb2.RaftMember | None) -> str:
 # -- transfers -----------------------------------------------------------------------------------------------------
 
 
-def transfers(
-    group: consensus_pb2.RaftGroup,
-) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
+def transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
     """Yields each receiving node and its transfer, as reported by the receiver or else by the leader."""
     for member in group.members:
         if member.own.HasField("snapshot"):

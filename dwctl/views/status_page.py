@@ -92,19 +92,19 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
     first = min(known, key=lambda node: node.certificate.ends_unix_ms)
     node_left = time_left((first.certificate.ends_unix_ms - found.now_unix_ms) / 1000)
     authority_left = time_left((found.authorities[0].ends_unix_ms - found.now_unix_ms) / 1000)
-    told = f"certificates: {node_left} left on {first.name}, the first to be renewed; authority: {authority_left}"
+    text = f"certificates: {node_left} left on {first.name}, the first to be renewed; authority: {authority_left}"
     operators = [one for one in found.operators if one.ends_unix_ms > found.now_unix_ms]
     if not operators:
-        return told
+        return text
     next_one = min(operators, key=lambda one: one.ends_unix_ms)
-    return f"{told}; operator {next_one.name}: {time_left((next_one.ends_unix_ms - found.now_unix_ms) / 1000)}"
+    return f"{text}; operator {next_one.name}: {time_left((next_one.ends_unix_ms - found.now_unix_ms) / 1000)}"
 
 
 def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """Returns the first few reasons why the cluster is not healthy."""
-    told = list(found.reasons[:REASONS_SHOWN_MAX])
-    more = len(found.reasons) - len(told)
-    return [*told, f"and {more} more: dwctl cluster status --json"] if more else told
+    lines = list(found.reasons[:REASONS_SHOWN_MAX])
+    more = len(found.reasons) - len(lines)
+    return [*lines, f"and {more} more: dwctl cluster status --json"] if more else lines
 
 
 def title(found: admin_pb2.ClusterStatusReply) -> str:
@@ -159,8 +159,8 @@ def _summary(found: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, li
     troubled = [group for group in found.groups if group_state(group) not in {"working", "asleep"}]
     made = _groups(troubled[:GROUPS_LISTED_MAX], names)
     more = len(troubled) - len(made.rows)
-    told = f"; {more} more in trouble: dwctl raft status" if more else ""
-    line = Text(f"\n{len(found.groups)} groups: {_group_counts(found)}{told}")
+    text = f"; {more} more in trouble: dwctl raft status" if more else ""
+    line = Text(f"\n{len(found.groups)} groups: {_group_counts(found)}{text}")
     return made, [line, for_terminal(made, width)] if troubled else [line]
 
 
@@ -211,8 +211,8 @@ def _nodes(found: admin_pb2.ClusterStatusReply) -> Table:
         lag = f"{node.loop_lag_seconds * 1000:.0f} ms" if here else "-"
         clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if here else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"
-        standing = node.standing if node.standing not in {"", "active"} else ""
-        state = ", ".join(filter(None, (node.state, "full" if node.full else "", standing)))
+        membership = node.standing if node.standing not in {"", "active"} else ""
+        state = ", ".join(filter(None, (node.state, "full" if node.full else "", membership)))
         rows.append((node.name, state, node.zone or "-", node.s3, node.grpc, memory, lag, clock, sync, node.id))
     return table("nodes", columns, rows)
 
@@ -229,11 +229,11 @@ def _groups(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str, str]) -> 
     rows = []
     for group in groups:
         members = sorted(group.members, key=lambda m: (m.role != "voter", natural(names.get(m.node, m.node))))
-        told = ", ".join(_member(member, names) for member in members)
+        text = ", ".join(_member(member, names) for member in members)
         leader = names.get(group.leader, group.leader) or "none"
-        told += " [asleep]" if group.hibernating else ""
+        text += " [asleep]" if group.hibernating else ""
         row = (f"{group.group} {group.kind}", leader, str(group.term), str(group.applied_index))
-        rows.append((*row, format_bytes(group.log_bytes), told))
+        rows.append((*row, format_bytes(group.log_bytes), text))
     return table("groups", columns, rows)
 
 

@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.output import Output
+from dwctl.session import Client
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_duration
 
@@ -16,20 +17,19 @@ _ORIGIN = re.compile(r"https?://[^/?#\s]+")
 
 
 def console(
+    client: Client,
+    sink: Output,
     via: Annotated[
         str, typer.Option(metavar="URL", help="Where your browser reaches the node's admin port, such as a tunnel.")
     ] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Print a link that signs you in to the web console, once."""
     via = via.removesuffix("/")
     if via and not _ORIGIN.fullmatch(via):
         raise InvalidArgument("console.via", f"not an origin: {via[:80]!r}", hint="write it like http://localhost:8490")
-    with admin(context) as client:
-        link = client.change(client.console.CreateLink, client.console_pb.CreateLinkRequest())
+    link = client.change(client.console.CreateLink, client.console_pb.CreateLinkRequest())
     url = (via or link.origin) + link.path
-    output(as_json).value(
+    sink.value(
         {"url": url, "seconds": link.seconds, "role": link.role},
         f"{url}\nOpen it within {format_duration(link.seconds)}. It signs you in once, with the role {link.role}.",
     )

@@ -12,9 +12,9 @@ import typer
 
 from dwctl.credentials import read_credentials
 from dwctl.files import write_whole
-from dwctl.output import confirm
+from dwctl.output import Output, confirm
 from dwctl.renewal import certificate_request, new_key, renew
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import revoked, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
@@ -41,6 +41,7 @@ class Role(StrEnum):
 
 @app.command(epilog="Example: dwctl operator add ann --role auditor --out ./ann")
 def add(
+    sink: Output,
     name: NameArgument,
     out: Annotated[Path, typer.Option("--out", "-o", help="The directory to write: certificate, key, cluster.json.")],
     role: Annotated[
@@ -54,7 +55,6 @@ def add(
         list[str] | None, typer.Option(help="Confine them to this bucket, or to all that begin so, like 'team-*'.")
     ] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Admit an operator: makes a key here, which never leaves this machine, and has its certificate signed."""
     key = _key(out)
@@ -78,7 +78,7 @@ def add(
             raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
     found = issued.operator
-    output(as_json).value(
+    sink.value(
         {"directory": str(out), **as_document(found)},
         f"operator {found.name} is admitted as {_role(found)}; the certificate lasts until "
         f"{when(found.ends_unix_ms)}, and dwctl renews it\n"
@@ -87,10 +87,9 @@ def add(
 
 
 @app.command("list", epilog="Example: dwctl operator list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the operators with their roles, and how long their certificates last."""
-    with admin(context) as client:
-        found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
+    found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
     columns = (
         "name",
         "role",
@@ -103,7 +102,6 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         (o.name, _role(o), o.state, _left(o, found.now_unix_ms), when(o.ends_unix_ms)[:10], o.added_by)
         for o in found.operators
     )
-    sink = output(as_json)
     sink.table(
         table("operators", columns, rows), {"operators": [_document(o, found.now_unix_ms) for o in found.operators]}
     )
@@ -112,14 +110,14 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
 
 @app.command(epilog="Example: dwctl operator show ann")
-def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
     """Show one operator: role, state, how long its certificate lasts, who added it."""
     with admin(context) as client:
         found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
     one = next((o for o in found.operators if o.name == name), None)
     if one is None:
         raise NotFound("operator.not_found", f"no operator {name!r}", hint="`dwctl operator list` shows them")
-    output(as_json).value(
+    sink.value(
         _document(one, found.now_unix_ms),
         f"operator {one.name}\n  role         {_role(one)}\n  state        {one.state}\n"
         f"  certificate  until {when(one.ends_unix_ms)} ({_left(one, found.now_unix_ms)})\n"
@@ -130,28 +128,22 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
 
 
 @app.command("renew", epilog="Example: dwctl operator renew")
-def renew_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def renew_(client: Client, sink: Output) -> None:
     """Renew your own certificate now; dwctl does it by itself when two thirds of its life are over."""
-    with admin(context) as client:
-        cluster = client.cluster
-        if cluster is None:
-            raise InvariantViolation("a connected client has a context")
-        issued = renew(client, cluster, read_credentials(cluster), seconds=RENEW_SECONDS)
+    cluster = client.cluster
+    if cluster is None:
+        raise InvariantViolation("a connected client has a context")
+    issued = renew(client, cluster, read_credentials(cluster), seconds=RENEW_SECONDS)
     found = issued.operator
-    output(as_json).value(
-        as_document(found), f"the certificate of {found.name} is good until {when(found.ends_unix_ms)}"
-    )
+    sink.value(as_document(found), f"the certificate of {found.name} is good until {when(found.ends_unix_ms)}")
 
 
 @app.command(epilog="Example: dwctl operator revoke ann --yes")
-def revoke(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def revoke(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Refuse an operator everything from now on, on every node, also what is under way. Never the last admin."""
     confirm(f"Refuse operator {name} everything from now on?", yes=yes, name=name)
-    with admin(context) as client:
-        found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    output(as_json).value(
-        as_document(found), revoked(f"operator {name} is revoked; what it is doing ends within seconds")
-    )
+    found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
+    sink.value(as_document(found), revoked(f"operator {name} is revoked; what it is doing ends within seconds"))
 
 
 def _role(found: operators_pb2.OperatorInfo) -> str:

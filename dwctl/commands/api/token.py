@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import revoked, when
 from dwd.base.units import time_left
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import tokens_pb2
 
 app = typer.Typer(no_args_is_help=True)
@@ -35,6 +34,8 @@ class Role(StrEnum):
 
 @app.command(epilog="Example: dwctl token create camera --role writer --scope photos/incoming/ --days 30")
 def create(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="What it is for, in your words.")],
     role: Annotated[
         Role, typer.Option(help="writer, reader: for applications, objects only; the others: as those of operators.")
@@ -50,16 +51,13 @@ def create(
         str, typer.Option(help="The user as whom a writer or reader acts; default: the first administrator.")
     ] = "",
     days: Annotated[int, typer.Option(min=1, help="How long it lasts.")] = 90,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a token. Its secret is shown now and never again."""
-    with admin(context) as client:
-        request = client.tokens_pb.CreateTokenRequest(
-            name=name, role=role.value, user=user, scopes=[_scope(client, text) for text in scope or ()], days=days
-        )
-        made = client.change(client.tokens.CreateToken, request)
-    output(as_json).value(
+    request = client.tokens_pb.CreateTokenRequest(
+        name=name, role=role.value, user=user, scopes=[_scope(client, text) for text in scope or ()], days=days
+    )
+    made = client.change(client.tokens.CreateToken, request)
+    sink.value(
         as_document(made),
         f"token  {made.id}\nsecret {made.secret}\nKeep the secret: it is not shown again. It lasts until "
         f"{when(made.expires_unix_ms)}; callers send it as: Authorization: Bearer SECRET",
@@ -67,10 +65,9 @@ def create(
 
 
 @app.command("list", epilog="Example: dwctl token list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the tokens: what each is for, its role, and how long it lasts."""
-    with admin(context) as client:
-        found = client.ask(client.tokens.ListTokens, client.tokens_pb.ListTokensRequest())
+    found = client.ask(client.tokens.ListTokens, client.tokens_pb.ListTokensRequest())
     columns = (
         "id",
         "name",
@@ -83,15 +80,14 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     rows = (
         (t.id, t.name, t.role, t.state, _left(t, found.now_unix_ms), t.user or "-", _scopes(t)) for t in found.tokens
     )
-    output(as_json).table(table("tokens", columns, rows), as_document(found))
+    sink.table(table("tokens", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl token show dwt_abcdefghijklmnop")
-def show(token: IdArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, token: IdArgument) -> None:
     """Show one token: what it may do, where, until when, and who made it."""
-    with admin(context) as client:
-        found = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
-    output(as_json).value(
+    found = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
+    sink.value(
         as_document(found),
         f"token {found.id}\n  name     {found.name}\n  role     {found.role}\n  state    {found.state}\n"
         f"  until    {when(found.expires_unix_ms)}\n"
@@ -102,15 +98,14 @@ def show(token: IdArgument, context: ContextOption = None, as_json: JsonFlag = F
 
 
 @app.command(epilog="Example: dwctl token revoke dwt_abcdefghijklmnop --yes")
-def revoke(token: IdArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False) -> None:
     """Refuse a token from now on, on every node within five seconds."""
     confirm(f"Refuse token {token} from now on?", yes=yes, name=token)
-    with admin(context) as client:
-        found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    output(as_json).value(as_document(found), revoked(f"token {token} is revoked"))
+    found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
+    sink.value(as_document(found), revoked(f"token {token} is revoked"))
 
 
-def _scope(client: AdminClient, text: str) -> tokens_pb2.Scope:
+def _scope(client: Client, text: str) -> tokens_pb2.Scope:
     place, _, access = text.rpartition(":")
     if access not in ACCESSES or not place:
         place, access = text, ""
@@ -120,8 +115,8 @@ def _scope(client: AdminClient, text: str) -> tokens_pb2.Scope:
 
 
 def _scopes(token: tokens_pb2.Token) -> str:
-    told = (f"{s.bucket}/{s.prefix}" + (f":{s.access}" if s.access else "") for s in token.scopes)
-    return " ".join(told) or ("everything of its user" if token.user else "-")
+    texts = (f"{s.bucket}/{s.prefix}" + (f":{s.access}" if s.access else "") for s in token.scopes)
+    return " ".join(texts) or ("everything of its user" if token.user else "-")
 
 
 def _left(token: tokens_pb2.Token, now_ms: int) -> str:

@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import table
 from dwd.base.exits import Exit
 
@@ -16,15 +17,13 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command(epilog="Example: dwctl validate explain bucket.name")
 def explain(
+    client: Client,
+    sink: Output,
     field: Annotated[str, typer.Argument(help="A field of S3, of dwctl or of the settings; default: list all.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Explain what a field accepts: bucket.name, object.key, raft.tick_ms ..."""
-    with admin(context) as client:
-        request = client.validation_pb.ListFieldsRequest(name=field)
-        found = client.ask(client.validation.ListFields, request).fields
-    sink = output(as_json)
+    request = client.validation_pb.ListFieldsRequest(name=field)
+    found = client.ask(client.validation.ListFields, request).fields
     if not field:
         rows = [(one.name, one.about) for one in found]
         sink.table(table("fields", ("field", "what it is"), rows), {"fields": [as_document(one) for one in found]})
@@ -37,18 +36,18 @@ def explain(
 
 @app.command("test", epilog="Example: dwctl validate test bucket.name My_Bucket")
 def judge(
+    sink: Output,
     field: Annotated[str, typer.Argument(help="The field; `dwctl validate explain` lists them.")],
     value: Annotated[str, typer.Argument(help="What it would be given.")],
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Test whether a field would take a value. Exits 1 if not."""
     with admin(context) as client:
         request = client.validation_pb.TestFieldRequest(name=field, value=os.fsencode(value))
         verdict = client.ask(client.validation.TestField, request)
-    said = f"{field} takes it"
+    text = f"{field} takes it"
     if not verdict.accepted:
-        said = f"refused by the rule {verdict.broken.name}: {field} takes {verdict.broken.allowed}\n  {verdict.message}"
-    output(as_json).value(as_document(verdict), said)
+        text = f"refused by the rule {verdict.broken.name}: {field} takes {verdict.broken.allowed}\n  {verdict.message}"
+    sink.value(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.short_ids import chosen_id
@@ -42,24 +43,22 @@ NAMES = tuple(column.name if isinstance(column, Column) else column for column i
 
 
 @app.command("list", epilog="Example: dwctl device list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the devices of all nodes: what they are able to do, hold and have free, and what was found wrong."""
-    with admin(context) as client:
-        found = list(client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices)
+    found = list(client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices)
     rows = [_row(device) for device in sorted(found, key=lambda d: (natural(d.node_name), d.path, d.id))]
-    output(as_json).table(table("devices", COLUMNS, rows), {"devices": [as_document(device) for device in found]})
+    sink.table(table("devices", COLUMNS, rows), {"devices": [as_document(device) for device in found]})
 
 
 @app.command(epilog="Example: dwctl device show 5f0c1d2e")
-def show(device: DeviceArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, device: DeviceArgument) -> None:
     """Show a device: what it holds and has free, how it does, when it was last read whole."""
-    with admin(context) as client:
-        found = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
+    found = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
     called = {one.id: f"of {one.node_name or one.node}" for one in found}
     wanted = chosen_id(device, called, what="device", see="dwctl device list")
     (shown,) = (one for one in found if one.id == wanted)
-    told = [f"{name:<11} {value}" for name, value in zip(NAMES, _row(shown), strict=True) if value not in {"-", ""}]
-    output(as_json).value(as_document(shown), "\n".join(told))
+    lines = [f"{name:<11} {value}" for name, value in zip(NAMES, _row(shown), strict=True) if value not in {"-", ""}]
+    sink.value(as_document(shown), "\n".join(lines))
 
 
 def _row(device: devices_pb2.Device) -> tuple[str, ...]:
@@ -88,71 +87,26 @@ def _reason(device: devices_pb2.Device) -> str:
 
 def _avoided(device: devices_pb2.Device) -> str:
     """By which nodes, each by its own experience, and why."""
-    told = []
+    parts = []
     for one in device.avoided:
         why = [] if one.breaker == "closed" else [f"breaker {one.breaker}"]
-        told.append(f"{one.node_name} ({', '.join([*why, *(['slow'] if one.sluggish else [])])})")
-    return ", ".join(told) or "-"
+        parts.append(f"{one.node_name} ({', '.join([*why, *(['slow'] if one.sluggish else [])])})")
+    return ", ".join(parts) or "-"
 
 
 @app.command(epilog="Example: dwctl device drain 5f0c1d2e --dry-run")
-def drain(
-    device: DeviceArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    force: ForceFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def drain(client: Client, sink: Output, flags: ForceLastJobFlags, device: DeviceArgument) -> None:
     """Empty a device: it is read until others hold what it held. Cancelling the job takes it back."""
-    with admin(context) as client:
-        run_job(
-            client,
-            "device.drain",
-            {"device": device},
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            force=force,
-            as_json=as_json,
-        )
+    run_job(client, sink, "device.drain", {"device": device}, flags)
 
 
 @app.command(epilog="Example: dwctl device undrain 5f0c1d2e")
-def undrain(
-    device: DeviceArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def undrain(client: Client, sink: Output, flags: JobFlags, device: DeviceArgument) -> None:
     """Take a device back that was drained: data comes to it again."""
-    with admin(context) as client:
-        run_job(client, "device.undrain", {"device": device}, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+    run_job(client, sink, "device.undrain", {"device": device}, flags)
 
 
 @app.command(epilog="Example: dwctl device retire 5f0c1d2e")
-def retire(
-    device: DeviceArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    force: ForceFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def retire(client: Client, sink: Output, flags: ForceLastJobFlags, device: DeviceArgument) -> None:
     """Let a device that holds nothing any more, or is lost, leave the cluster; --force also one that holds data."""
-    with admin(context) as client:
-        run_job(
-            client,
-            "device.retire",
-            {"device": device},
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            force=force,
-            as_json=as_json,
-            destroys=device,
-        )
+    run_job(client, sink, "device.retire", {"device": device}, flags, destroys=device)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.live_view import follow, show
-from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, fill_zeros, output
+from dwctl.live_view import follow, reporting_errors, show
+from dwctl.output import Output
+from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document, fill_zeros
 from dwctl.views import heal_page
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
 from dwd.base.short_ids import chosen_id
 from dwd.base.units import format_bytes
@@ -19,7 +19,6 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import heal_pb2
 
 app = typer.Typer(no_args_is_help=True)
@@ -30,12 +29,11 @@ BLOCK_CHARS = 32
 
 @app.command(epilog="Example: dwctl heal status --watch")
 def status(
+    sink: Output,
     watch: Annotated[bool, typer.Option("--watch", help="Go on showing it until interrupted.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what is to be repaired or moved, how exposed it is, how fast it goes and what is parked."""
-    sink = output(as_json)
     most = 0
 
     def page(found: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
@@ -48,17 +46,18 @@ def status(
         answers = follow(lambda: admin(context), ask_status)
         if sink.on_terminal:
             show(sink.console(), answers, page)
-        _print_each(answers, as_json=as_json)
+        for answer in reporting_errors(sink, answers):
+            _print_status(sink, answer)
         return
     with admin(context) as client:
         found = ask_status(client)
     if sink.on_terminal:
         sink.console().print(page(found, None))
     else:
-        _print_status(found, as_json=as_json)
+        _print_status(sink, found)
 
 
-def ask_status(client: AdminClient) -> heal_pb2.HealStatusReply:
+def ask_status(client: Client) -> heal_pb2.HealStatusReply:
     found = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if not found.by_shard:
         fill_zeros(found)
@@ -68,36 +67,26 @@ def ask_status(client: AdminClient) -> heal_pb2.HealStatusReply:
     return found
 
 
-def _print_each(answers: Iterator[heal_pb2.HealStatusReply | DwError], *, as_json: bool) -> None:
-    for answer in answers:
-        if isinstance(answer, DwError):
-            output(as_json).error(answer)
-        else:
-            _print_status(answer, as_json=as_json)
-
-
-def _print_status(found: heal_pb2.HealStatusReply, *, as_json: bool) -> None:
+def _print_status(sink: Output, found: heal_pb2.HealStatusReply) -> None:
     lines = (heal_page.title(found), *found.alarms, *heal_page.lines(found, now_unix_ms()))
     made = [heal_page.classes(found), heal_page.nodes(found), heal_page.devices(found)]
-    output(as_json).page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
+    sink.page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
 
 
 @app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")
 def list_(
+    client: Client,
+    sink: Output,
     state: Annotated[str, typer.Option(help="Only done, parked or failed ones.")] = "",
     cause: Annotated[str, typer.Option(help="Only missing, dead, loan, weaker or rebalance.")] = "",
     bucket: Annotated[str, typer.Option(help="Only blocks of this bucket.")] = "",
     block: Annotated[str, typer.Option(help="Only this block, or those whose ids begin like this.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=1_000, help="At most so many, the newest.")] = 50,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List repairs and moves from the nodes' ledgers: what was done to which block, why, and how it ended."""
-    with admin(context) as client:
-        known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS).nodes
-        request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
-        found = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
-    sink = output(as_json)
+    known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS).nodes
+    request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
+    found = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
     sink.table(heal_page.repairs(found, {n.id: n.name for n in known}), as_document(found))
     if found.unreachable:
         sink.note(f"not heard: {', '.join(found.unreachable)}")
@@ -105,40 +94,38 @@ def list_(
 
 @app.command(epilog="Example: dwctl heal retry --all")
 def retry(
+    client: Client,
+    sink: Output,
     block: Annotated[
         str, typer.Argument(help="A parked block, as `dwctl heal status` shows it; the beginning of its id will do.")
     ] = "",
     all_: Annotated[bool, typer.Option("--all", help="Every parked block.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Try parked blocks again now, instead of after their rest."""
     if bool(block) == all_:
         raise InvalidArgument("heal.which", "say which block, or --all")
-    with admin(context) as client:
-        if block and len(block) < BLOCK_CHARS:
-            parked = {one.block: f"{one.bucket}/{one.key}" for one in ask_status(client).parked}
-            block = chosen_id(block, parked, what="block", see="dwctl heal status")
-        reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
+    if block and len(block) < BLOCK_CHARS:
+        parked = {one.block: f"{one.bucket}/{one.key}" for one in ask_status(client).parked}
+        block = chosen_id(block, parked, what="block", see="dwctl heal status")
+    reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; not heard: {', '.join(reply.unreachable)}" if reply.unreachable else ""
-    output(as_json).value(as_document(reply), f"{reply.retried} blocks are tried again{missing}")
+    sink.value(as_document(reply), f"{reply.retried} blocks are tried again{missing}")
 
 
 @app.command(epilog="Example: dwctl heal pace 50MiB; dwctl heal pace auto --objective 15")
 def pace(
+    client: Client,
+    sink: Output,
     rate: Annotated[
         str, typer.Argument(help="Bytes a second and device (like 50MiB), or auto: by what clients wait.")
     ] = "",
     objective: Annotated[
         int | None, typer.Option(min=1, max=2**31 - 1, help="Minutes that a block may be one loss from unreadable.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or set how fast all nodes repair and move, and the exposure objective."""
     wanted = None if not rate else rate if rate == "auto" else str(parse_rate(rate))
-    with admin(context) as client:
-        request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
-        reply = client.change(client.healing.SetHealing, request)
-    told = "by what clients wait" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s a device"
-    output(as_json).value(as_document(reply), f"pace: {told}; exposure objective: {reply.exposure_minutes} min")
+    request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
+    reply = client.change(client.healing.SetHealing, request)
+    text = "by what clients wait" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s a device"
+    sink.value(as_document(reply), f"pace: {text}; exposure objective: {reply.exposure_minutes} min")

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwd.base.units import counted, format_bytes
 
@@ -26,10 +27,9 @@ CriticalityOption = Annotated[str, typer.Option(help="How bad a loss would be: l
 
 
 @app.command("list", epilog="Example: dwctl profile list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List profiles: what they cost, what they survive, and whether this cluster can hold them."""
-    with admin(context) as client:
-        found = client.ask(client.profiles.ListProfiles, client.profiles_pb.ListProfilesRequest())
+    found = client.ask(client.profiles.ListProfiles, client.profiles_pb.ListProfilesRequest())
     columns = (
         "name",
         Column(name="stored as", rank=2),
@@ -51,9 +51,8 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for p in found.profiles
     )
-    sink = output(as_json)
     sink.table(table("profiles", columns, rows), as_document(found))
-    if not as_json:
+    if not sink.as_json:
         sink.note(
             f"{found.cluster}; tier {found.tier}; buckets that name none get {found.default_profile}\n"
             "also: any rs-K-M with K to 20 and M to 6, raid6-K, raidz3-K; auto chooses: `dwctl profile explain`"
@@ -62,35 +61,33 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
 @app.command(epilog="Example: dwctl profile explain auto --tier enterprise")
 def explain(
+    client: Client,
+    sink: Output,
     what: Annotated[str, typer.Argument(help="A bucket or a profile; default: auto.")] = "",
     tier: TierOption = "",
     criticality: CriticalityOption = "",
     devices: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many devices.")] = 0,
     nodes: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many nodes.")] = 0,
     zones: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many zones.")] = 0,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """What a bucket's data is stored as, why, and what that costs; here or on a cluster you imagine."""
-    with admin(context) as client:
-        request = client.profiles_pb.ExplainProfileRequest(
-            what=what, tier=tier, criticality=criticality, devices=devices, nodes=nodes, zones=zones
-        )
-        found = client.ask(client.profiles.ExplainProfile, request)
-    output(as_json).value(as_document(found), "\n".join(explanation_lines(found)))
+    request = client.profiles_pb.ExplainProfileRequest(
+        what=what, tier=tier, criticality=criticality, devices=devices, nodes=nodes, zones=zones
+    )
+    found = client.ask(client.profiles.ExplainProfile, request)
+    sink.value(as_document(found), "\n".join(explanation_lines(found)))
 
 
 @app.command("tier", epilog="Example: dwctl profile tier; dwctl profile tier enterprise")
 def tier_(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="The new tier; without it the present one is shown.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or set the cluster's customer tier. It does not ask; `dwctl cluster tier set` shows the effects first."""
-    with admin(context) as client:
-        call = client.change if name else client.ask
-        found = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
-    output(as_json).value(as_document(found), f"tier {found.tier}" + (" from now on" if found.changed else ""))
+    call = client.change if name else client.ask
+    found = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
+    sink.value(as_document(found), f"tier {found.tier}" + (" from now on" if found.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import JobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -21,14 +22,12 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command(epilog="Example: dwctl scrub start --node n2")
 def start(
+    client: Client,
+    sink: Output,
+    flags: JobFlags,
     device: Annotated[str | None, typer.Option(help="Only this device.")] = None,
     node: Annotated[str | None, typer.Option(help="Only the devices of this node (name or id).")] = None,
     full_speed: Annotated[bool, typer.Option("--full-speed", help="Also when clients have to wait for it.")] = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Read and verify everything now; what is bad is repaired. Passes come by themselves: see `dwctl scrub status`."""
     arguments = {name: value for name, value in (("device", device), ("node", node)) if value is not None}
@@ -38,15 +37,13 @@ def start(
         raise InvalidArgument("scrub.arguments", "an empty name", hint="leave the option out to verify every device")
     if full_speed:
         arguments["speed"] = "full"
-    with admin(context) as client:
-        run_job(client, "scrub", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+    run_job(client, sink, "scrub", arguments, flags)
 
 
 @app.command(epilog="Example: dwctl scrub status")
-def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(client: Client, sink: Output) -> None:
     """Show how far each device is, when it was last read whole, and what was found."""
-    with admin(context) as client:
-        reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
+    reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
     columns = (
         "node",
         Column(name="device", is_id=True),
@@ -62,7 +59,6 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     )
     shown = [device for device in reply.devices if device.state not in {"lost", "retired"}]
     rows = [_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
-    sink = output(as_json)
     sink.table(table("scrubbing", columns, rows), as_document(reply))
     sink.note(f"every fragment is read within {reply.scrub_period_days:g} days")
 
@@ -90,14 +86,13 @@ def _row(device: devices_pb2.Device) -> tuple[str, ...]:
 
 @app.command(epilog="Example: dwctl scrub period 7")
 def period(
+    client: Client,
+    sink: Output,
     days: Annotated[
         float,
         typer.Argument(min=0.0, help="Once in so many days; 0: as the cluster's tier wants."),
     ],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Set within how many days every fragment is read: 7, for the tiers High-Stakes 1 and Hyperscale 3, unless set."""
-    with admin(context) as client:
-        reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    output(as_json).value(as_document(reply), f"every fragment is read within {reply.days:g} days")
+    reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
+    sink.value(as_document(reply), f"every fragment is read within {reply.days:g} days")

@@ -8,10 +8,10 @@ import typer
 
 from dwctl.commands.cluster.settings.changes import change_settings
 from dwctl.jobs import DryRunFlag
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.output import Output
+from dwctl.session import Client
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import topology_pb2
 
 app = typer.Typer()
@@ -19,22 +19,21 @@ app = typer.Typer()
 
 @app.command(epilog="Example: dwctl bucket survive photos zone")
 def survive(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
     goal: Annotated[str, typer.Argument(help="What may be lost: device, node, rack, zone; or none.")],
     dry_run: DryRunFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Set what a bucket must survive the loss of. A goal that this cluster cannot keep is refused."""
-    with admin(context) as client:
-        request = client.settings_pb.SettingsChangeRequest()
-        request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
-        change_settings(client, request, dry_run=dry_run, as_json=as_json)
-        if not (dry_run or as_json) and (found := ask_goal(client, bucket)):
-            output(as_json).note(f"the goal is {goal_words(found)}")
+    request = client.settings_pb.SettingsChangeRequest()
+    request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
+    change_settings(client, sink, request, dry_run=dry_run)
+    if not (dry_run or sink.as_json) and (found := ask_goal(client, bucket)):
+        sink.note(f"the goal is {goal_words(found)}")
 
 
-def ask_goal(client: AdminClient, bucket: str) -> topology_pb2.GoalInfo | None:
+def ask_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
     """Returns None for a bucket without a goal."""
     found = client.ask(client.topology.ListGoals, client.topology_pb.ListGoalsRequest(bucket=bucket))
     return next(iter(found.goals), None)

@@ -10,7 +10,7 @@ import typer
 from dwctl import live_view
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
-from dwctl.session import GROUP_MAX, STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.session import GROUP_MAX, STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument
@@ -20,7 +20,6 @@ from dwd.base.instants import parse_since
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import events_pb2
 
 SUBJECTS_NAMED_MAX = 12
@@ -34,6 +33,7 @@ STALE = "control has no leader that answers: this is one node's copy, and newer 
 
 
 def events(
+    sink: Output,
     event: Annotated[str, typer.Argument(help="Show this event with its causes and effects, like e142.")] = "",
     since: Annotated[str, typer.Option(help="All events from then on, like 2h, 7d or 2026-03-01.")] = "",
     node: Annotated[str, typer.Option(help="Only about this node.")] = "",
@@ -52,10 +52,8 @@ def events(
     ] = None,
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing events as they happen.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what happened to the cluster, oldest first, and what caused it."""
-    sink = output(as_json)
     named = {"node": node, "device": device, "bucket": bucket, "job": job, "kinds": kind, "warnings": warnings}
     wanted: dict[str, Any] = {name: value for name, value in named.items() if value}
     if shard is not None:
@@ -95,7 +93,7 @@ def _what(event: events_pb2.Event) -> str:
     return f"{event.text}, by {event.by}" if event.by else event.text
 
 
-def _latest(client: AdminClient, wanted: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
+def _latest(client: Client, wanted: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
     """Returns the last `limit` events that fit as one page, whose `newest` is where to go on."""
     pages: list[events_pb2.ListEventsReply] = []
     count = 0
@@ -119,7 +117,7 @@ def _follow(context: str | None, wanted: dict[str, Any], first: events_pb2.ListE
     """Prints each event once and in order, whichever node tells it: all nodes number them alike."""
     after, trouble = first.newest, ""
 
-    def print_new(client: AdminClient) -> bool:
+    def print_new(client: Client) -> bool:
         nonlocal after
         while True:
             request = client.events_pb.ListEventsRequest(after=after, limit=PAGE_MAX, **wanted)
@@ -151,7 +149,7 @@ def _number(event: str) -> int:
     return parse_event_name(event) if event else 0
 
 
-def _show_chain(client: AdminClient, event: str, sink: Output) -> None:
+def _show_chain(client: Client, event: str, sink: Output) -> None:
     found = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
     own = found.event
     lines = [event_line(own), f"  kind: {own.kind} ({own.severity})"]

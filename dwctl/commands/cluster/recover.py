@@ -8,7 +8,7 @@ import typer
 
 from dwctl.context import learn
 from dwctl.output import Output, confirm, print_line
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwctl.views.raft_page import epoch_name
@@ -16,7 +16,6 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import consensus_pb2
 
 app = typer.Typer(
@@ -43,13 +42,13 @@ AtOption = Annotated[
 
 
 @app.command(epilog="Example: dwctl cluster recover plan")
-def plan(at: AtOption = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> None:
     """Ask every node that is left what it holds, and say what would be kept, what may be lost, and who is fenced."""
     with admin(context, at=at or ()) as client:
         request = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
         found = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
-    show(found, output(as_json))
-    output(as_json).note(
+    show(found, sink)
+    sink.note(
         "nothing was changed. If the nodes that are gone never come back: "
         f"dwctl cluster recover apply --hash {found.hash}"
     )
@@ -57,6 +56,7 @@ def plan(at: AtOption = None, context: ContextOption = None, as_json: JsonFlag =
 
 @app.command(epilog="Example: dwctl cluster recover apply --hash 3f0c... --dry-run")
 def apply(
+    sink: Output,
     plan_hash: Annotated[str, typer.Option("--hash", help="Of the plan, as `dwctl cluster recover plan` printed it.")],
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show the plan of now and whether it is that one.")
@@ -64,14 +64,12 @@ def apply(
     at: AtOption = None,
     yes: YesFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Carry a plan out, if nothing changed since. Broken off, it may be made again with the same hash."""
-    sink = output(as_json)
     with admin(context, at=at or ()) as client:
         if dry_run:
-            wish = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
-            found = client.ask(client.raft.PlanRecovery, wish, seconds=PLAN_SECONDS)
+            change = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
+            found = client.ask(client.raft.PlanRecovery, change, seconds=PLAN_SECONDS)
             show(found, sink)
             if found.hash != plan_hash:
                 raise Conflict(
@@ -105,10 +103,9 @@ def apply(
 
 
 @app.command(epilog="Example: dwctl cluster recover history --json")
-def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def history(client: Client, sink: Output) -> None:
     """List the recoveries there were: when, by whom, who survived."""
-    with admin(context) as client:
-        found = client.ask(client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()).recoveries
+    found = client.ask(client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()).recoveries
     columns = (
         "epoch",
         "when",
@@ -130,10 +127,10 @@ def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for r in found
     )
-    output(as_json).table(table("recoveries", columns, rows), {"recoveries": [as_document(r) for r in found]})
+    sink.table(table("recoveries", columns, rows), {"recoveries": [as_document(r) for r in found]})
 
 
-def _places(client: AdminClient, at: list[str] | None) -> list[str]:
+def _places(client: Client, at: list[str] | None) -> list[str]:
     """Where nodes may be: as the operator says, and as this context knows."""
     known = () if client.cluster is None else (node.grpc for node in client.cluster.nodes)
     return list(dict.fromkeys([*(at or ()), *known]))[:PLACES_MAX]
@@ -162,32 +159,32 @@ def verdict(group: consensus_pb2.LostGroup) -> str:
     if not group.chosen:
         return "no survivor holds its data: nothing of it can be saved"
     name = next((s.name or s.node for s in group.survivors if s.chosen), group.chosen)
-    told = [f"{name} carries it on, its log ends at {group.kept_index}"]
+    parts = [f"{name} carries it on, its log ends at {group.kept_index}"]
     unsure = group.kept_index - group.committed_index
     if unsure > 0:
-        told.append(
+        parts.append(
             f"entries {group.committed_index + 1}-{group.kept_index} are kept, though no survivor knows whether they "
             "were committed"
         )
     if group.committed_index > group.kept_index:
-        told.append(f"entries {group.kept_index + 1}-{group.committed_index} were committed and are LOST")
+        parts.append(f"entries {group.kept_index + 1}-{group.committed_index} were committed and are LOST")
     if group.losses_possible:
-        told.append(
+        parts.append(
             f"what the voters that are gone committed after {max(group.kept_index, group.committed_index)} is lost; "
             "how much that is cannot be known"
         )
     else:
-        told.append("nothing that was acknowledged can be missing: too few voters are gone for that")
+        parts.append("nothing that was acknowledged can be missing: too few voters are gone for that")
     if group.kind == "audit" and (group.losses_possible or group.committed_index > group.kept_index):
-        told.append("the numbers of lost audit records are given again, and the trail gets a note of the gap")
+        parts.append("the numbers of lost audit records are given again, and the trail gets a note of the gap")
     dropped = [
         f"{s.name or s.node} (to {s.last_index} of term {s.last_term})"
         for s in group.survivors
         if not s.chosen and (s.last_term, s.last_index) != _end(group) and s.last_index > group.committed_index
     ]
     if dropped:
-        told.append(f"logs that differ at their ends are given up: {', '.join(dropped)}")
-    return "; ".join(told)
+        parts.append(f"logs that differ at their ends are given up: {', '.join(dropped)}")
+    return "; ".join(parts)
 
 
 def _end(group: consensus_pb2.LostGroup) -> tuple[int, int]:
@@ -213,8 +210,8 @@ def _survivors(found: consensus_pb2.RecoveryPlan) -> Table:
     rows = []
     for group in found.groups:
         for s in group.survivors:
-            doubt = ["in doubt about the end of its log"] if s.tail_doubt else []
-            remarks = "; ".join(([s.unfit] if s.unfit else []) + doubt) or "-"
+            caveat = ["in doubt about the end of its log"] if s.tail_doubt else []
+            remarks = "; ".join(([s.unfit] if s.unfit else []) + caveat) or "-"
             row = (str(group.group), s.name or s.node, "yes" if s.chosen else "no", str(s.last_term))
             rows.append((*row, str(s.last_index), str(s.commit_index), str(s.term), s.replica, remarks))
         for voter in group.voters:

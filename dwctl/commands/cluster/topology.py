@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import ID_CHARS, Column, table
 from dwctl.text import when
 from dwd.base.units import counted, format_bytes, format_duration
@@ -20,14 +21,12 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command(epilog="Example: dwctl topology tree; dwctl topology tree --down-to zone")
 def tree(
+    client: Client,
+    sink: Output,
     down_to: Annotated[str, typer.Option(help="The last level to show: zone, rack, node or device.")] = "device",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Draw the failure domains with their health and fill, and what the loss of each would cost now."""
-    with admin(context) as client:
-        found = client.ask(client.topology.ShowTree, client.topology_pb.ShowTreeRequest(down_to=down_to))
-    sink = output(as_json)
+    found = client.ask(client.topology.ShowTree, client.topology_pb.ShowTreeRequest(down_to=down_to))
     columns = (
         "domain",
         Column(name="health", is_state=True),
@@ -58,43 +57,36 @@ def tree(
         sink.note(f"already now, blocks of {', '.join(found.now.unreadable)} may be unreadable: `dwctl heal status`")
     if found.now.groups_stopped:
         sink.note(f"already now, {_stopped(found.now)} without a quorum: `dwctl raft status`")
-    for doubt in found.doubts:
-        sink.note(f"a loss may cost more: {doubt}")
+    for caveat in found.doubts:
+        sink.note(f"a loss may cost more: {caveat}")
 
 
 @app.command(epilog="Example: dwctl topology goals; dwctl topology goals photos")
-def goals(
-    bucket: Annotated[str, typer.Argument(help="Only this bucket.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def goals(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="Only this bucket.")] = "") -> None:
     """Show for each bucket with a survival goal whether it is kept, at risk or not kept, and why."""
     found: list[topology_pb2.GoalInfo] = []
-    with admin(context) as client:
-        more = True
-        while more:
-            request = client.topology_pb.ListGoalsRequest(bucket=bucket, after=found[-1].bucket if found else "")
-            page = client.ask(client.topology.ListGoals, request)
-            found += page.goals
-            more = page.more and bool(page.goals)
+    more = True
+    while more:
+        request = client.topology_pb.ListGoalsRequest(bucket=bucket, after=found[-1].bucket if found else "")
+        page = client.ask(client.topology.ListGoals, request)
+        found += page.goals
+        more = page.more and bool(page.goals)
     rows = ((one.bucket, one.goal, one.state, "; ".join(filter(None, (one.reason, one.remedy)))) for one in found)
     columns = ("bucket", "goal", Column(name="state", is_state=True), "reason")
-    sink = output(as_json)
     sink.table(table("survival goals", columns, rows), {"goals": [as_document(one) for one in found]})
     if not found:
         sink.note("set one with: dwctl bucket survive BUCKET zone")
 
 
 @app.command(epilog="Example: dwctl topology autopilot")
-def autopilot(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def autopilot(client: Client, sink: Output) -> None:
     """Show the nodes that are down, and when autopilot removes each, or why it does not."""
-    with admin(context) as client:
-        found = client.ask(client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest())
+    found = client.ask(client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest())
     state = f"autopilot removes nodes that stay down for {format_duration(found.grace_seconds)}"
     off = "autopilot is off; turn it on with: dwctl settings set autopilot.enabled on"
     rows = ((one.name, when(one.down_since_unix_ms), one.waits_for or "nothing: it is next") for one in found.nodes)
     made = table("nodes are down", ("node", Column(name="down since", rank=1), "held back by"), rows)
-    output(as_json).page([state if found.enabled else off], [made], as_document(found))
+    sink.page([state if found.enabled else off], [made], as_document(found))
 
 
 def _drawn(domains: Sequence[topology_pb2.FailureDomain]) -> list[str]:

@@ -12,7 +12,8 @@ from dwctl.commands.cluster.settings import tier
 from dwctl.commands.net import authority
 from dwctl.jobs import concluded, follow_job, start_job
 from dwctl.live_view import follow, show
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, cluster_status, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin, as_document, cluster_status
 from dwctl.views import status_page
 from dwd.base.exits import Exit
 
@@ -33,16 +34,15 @@ CHECK_EXITS = {"healthy": Exit.DONE, "degraded": Exit.FAILED, "unavailable": Exi
 
 @app.command(epilog="Example: dwctl cluster status --watch")
 def status(
+    sink: Output,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     check: Annotated[
         bool,
         typer.Option("--check", help="Tell health by the exit code: 0 healthy, 1 degraded, 5 unavailable or silent."),
     ] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show health, nodes, groups with their leaders, devices, and what is not fully redundant."""
-    sink = output(as_json)
     if watch and sink.on_terminal:
         console = sink.console()
 
@@ -64,18 +64,17 @@ def status(
 
 @app.command(epilog="Example: dwctl cluster verify --pages")
 def verify(
+    sink: Output,
     pages: Annotated[bool, typer.Option("--pages", help="Read and check every fragment, not only ask for it.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Recount redundancy from the devices; exit 1 unless every fragment that should exist does.
 
     It is a job: a node that goes away meanwhile is replaced, and an interrupt leaves it to end by itself.
     """
-    sink = output(as_json)
     with admin(context) as client:
-        job = start_job(client, "cluster.verify", {"pages": "yes" if pages else "no"}, as_json=as_json)
-        ended = follow_job(client, job, as_json=as_json)
+        job = start_job(client, sink, "cluster.verify", {"pages": "yes" if pages else "no"})
+        ended = follow_job(client, sink, job)
     if ended.state != "done":
         concluded(ended, sink)
     found = json.loads(ended.result)

@@ -11,7 +11,7 @@ import typer
 from dwctl import live_view
 from dwctl.conditions import FORMS, Look, Seen, parse_condition
 from dwctl.output import Output
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.session import ContextOption, admin
 from dwd.base.errors import DwError
 from dwd.base.quantities import parse_duration
 
@@ -19,14 +19,13 @@ EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job
 
 
 def wait(
+    sink: Output,
     conditions: Annotated[list[str], typer.Argument(metavar="CONDITION...", help=", ".join(FORMS) + ".")],
     timeout: Annotated[str, typer.Option(help="When to give up, like 30s or 1h; 0s looks once.")] = "10m",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Wait until all conditions hold together. Exits 1 if they do not in time, and 5 if no node answers by then."""
     looks = {text: parse_condition(text) for text in conditions}
-    sink = output(as_json)
     try:
         _until(context, looks, time.monotonic() + parse_duration(timeout), sink)
     except KeyboardInterrupt:
@@ -35,7 +34,7 @@ def wait(
 
 
 def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink: Output) -> None:
-    told = ""
+    last_note = ""
     for seen in _looking(context, looks):
         if isinstance(seen, DwError):
             error = seen
@@ -47,9 +46,9 @@ def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink
             return
         if time.monotonic() >= deadline:
             raise error
-        if error.message != told:
-            told = error.message
-            sink.note(told)
+        if error.message != last_note:
+            last_note = error.message
+            sink.note(last_note)
 
 
 def _looking(context: str | None, looks: Mapping[str, Look]) -> Iterator[dict[str, Seen] | DwError]:

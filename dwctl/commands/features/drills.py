@@ -5,18 +5,19 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from dwctl.files import blaming
 from dwctl.invocation import Form
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, job_arguments, run_job, start_job
-from dwctl.output import confirm, print_exact
+from dwctl.jobs import ForcibleJobFlags, follow_job, given, job_arguments, run_job, start_job
+from dwctl.output import Output, confirm, print_exact
 from dwctl.plans import PLAN_SECONDS, plan_lines
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
@@ -25,19 +26,11 @@ from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.base.user_files import read_bytes, read_keys
 
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-
 app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
 ScenarioArgument = Annotated[str, typer.Argument(help="One of those in `dwctl drill list`.")]
 RepoOption = Annotated[str, typer.Option(help="The repository to restore from; needed where there are several.")]
 PolicyOption = Annotated[str, typer.Option(help="The policy whose backups are restored.")]
-NodeOption = Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch one.")]
-RegionOption = Annotated[str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")]
-RtoOption = Annotated[str, typer.Option(help="The longest recovery that passes, like 15m.")]
-RpoOption = Annotated[str, typer.Option(help="The longest span of lost writes that passes, like 30s.")]
-TimeoutOption = Annotated[str, typer.Option(help="When the drill is given up, like 2h.")]
 OutOption = Annotated[
     list[Path] | None, typer.Option("--out", help="Write the signed report to a .json, .html or .pdf file; repeatable.")
 ]
@@ -56,12 +49,23 @@ class Switch(StrEnum):
     OFF = "off"
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Conditions:
+    """What a drill acts on, and the limits that it must keep."""
+
+    node: Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch one.")] = ""
+    region: Annotated[
+        str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")
+    ] = ""
+    rto: Annotated[str, typer.Option(help="The longest recovery that passes, like 15m.")] = ""
+    rpo: Annotated[str, typer.Option(help="The longest span of lost writes that passes, like 30s.")] = ""
+    timeout: Annotated[str, typer.Option(help="When the drill is given up, like 2h.")] = ""
+
+
 @app.command("list", epilog="Example: dwctl drill list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the scenarios with their newest results and their schedules."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
+    found = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
     columns = ("scenario", *_RUN_COLUMNS, Column(name="next", rank=3), Column(name="does", rank=4))
     never = ("-",) * len(_RUN_COLUMNS)
     rows = (
@@ -81,99 +85,87 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
 @app.command(epilog="Example: dwctl drill run full-restore --rto 30m --out restore.pdf")
 def run(
+    sink: Output,
+    flags: ForcibleJobFlags,
     scenario: ScenarioArgument,
     repo: RepoOption = "",
     policy: PolicyOption = "",
     at: Annotated[str, typer.Option(help="point-in-time: the moment; default: the newest that is archived.")] = "",
     identity: Annotated[Path | None, typer.Option(help="key-loss: the file of the escrow identity.")] = None,
-    node: NodeOption = "",
-    region: RegionOption = "",
-    rto: RtoOption = "",
-    rpo: RpoOption = "",
-    timeout: TimeoutOption = "",
+    conditions: Conditions = Conditions(),
     out: OutOption = None,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Run a drill and print its report; exit 1 unless it passes. Only --node and --region act on the real cluster."""
-    arguments = _given(scenario=scenario, repo=repo, policy=policy, at=at, node=node, region=region)
-    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
-    if not dry_run and (scenario == "key-loss") != (identity is not None):
+    arguments = given(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
+    arguments = job_arguments(KIND, arguments, sink)
+    if not flags.dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
-    if out and not wait:
+    if out and not flags.wait:
         raise InvalidArgument("drill.arguments", "--out needs the drill's end", hint="use `dwctl drill report` later")
     files = _files(out)
     with blaming(str(identity), code="drill.file"):
         secret = read_keys(identity, required=True) if identity else None
     with admin(context) as client:
-        if dry_run:
-            run_job(client, KIND, arguments, dry_run=True, force=force, as_json=as_json)
+        if flags.dry_run:
+            run_job(client, sink, KIND, arguments, flags)
             return
-        agreed = _agree(client, arguments, "go on?", yes=yes, force=force, as_json=as_json)
-        job = start_job(client, KIND, arguments, force=force, as_json=as_json, agreed="" if yes else agreed)
+        agreed = _agree(client, sink, arguments, "go on?", yes=flags.yes, force=flags.force)
+        job = start_job(client, sink, KIND, arguments, force=flags.force, agreed="" if flags.yes else agreed)
         if secret is not None:
             request = client.drills_pb.LendDrillIdentityRequest(job=job, identity=secret)
             client.change(client.drills.LendDrillIdentity, request)
-        if not wait:
-            output(as_json).value({"job": job}, job)
+        if not flags.wait:
+            sink.value({"job": job}, job)
             return
-        ended = follow_job(client, job, as_json=as_json)
-        _show(client, job, files, as_json=as_json)
+        ended = follow_job(client, sink, job)
+        _show(client, sink, job, files)
     if ended.state != "done":
         raise typer.Exit(1)
 
 
 @app.command(epilog="Example: dwctl drill schedule full-restore '0 3 * * 0' --zone Europe/Berlin")
 def schedule(
+    client: Client,
+    sink: Output,
     scenario: ScenarioArgument,
     cron: Annotated[str, typer.Argument(help="daily, weekly, monthly, five fields of cron, or off.")],
     zone: Annotated[str, typer.Option(help="The time zone.")] = "UTC",
     window: Annotated[str, typer.Option(help="Leave out a run that cannot begin so soon.")] = "2h",
     repo: RepoOption = "",
     policy: PolicyOption = "",
-    node: NodeOption = "",
-    region: RegionOption = "",
-    rto: RtoOption = "",
-    rpo: RpoOption = "",
-    timeout: TimeoutOption = "",
+    conditions: Conditions = Conditions(),
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Have a scenario run by the clock. The safety checks are made anew before each run."""
-    arguments = _given(scenario=scenario, repo=repo, policy=policy, node=node, region=region)
-    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
-    with admin(context) as client:
-        request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
-        if cron != "off":
-            request.cron, request.window_seconds = cron, _bounded(window)
-            _agree(client, arguments, "run it unattended?", yes=yes, force=False, as_json=as_json)
-        found = client.change(client.drills.ScheduleDrill, request)
-    said = f"runs next at {when(found.due_unix_ms)}" if found.cron else "is not scheduled"
-    output(as_json).value(as_document(found), f"{scenario} {said}")
+    arguments = given(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
+    arguments = job_arguments(KIND, arguments, sink)
+    request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
+    if cron != "off":
+        request.cron, request.window_seconds = cron, _bounded(window)
+        _agree(client, sink, arguments, "run it unattended?", yes=yes, force=False)
+    found = client.change(client.drills.ScheduleDrill, request)
+    text = f"runs next at {when(found.due_unix_ms)}" if found.cron else "is not scheduled"
+    sink.value(as_document(found), f"{scenario} {text}")
 
 
 @app.command(epilog="Example: dwctl drill report j142 --out j142.pdf")
 def report(
+    sink: Output,
     drill: Annotated[str, typer.Argument(help="A drill's job, or a scenario for its newest report.")],
     out: OutOption = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show a report, and write it as signed files."""
     with admin(context) as client:
-        _show(client, drill, _files(out), as_json=as_json)
+        _show(client, sink, drill, _files(out))
 
 
 @app.command(epilog="Example: dwctl drill check j142.pdf --signer 5f0c...")
 def check(
+    sink: Output,
     file: Annotated[Path, typer.Argument(help="A report in any format.")],
     signer: Annotated[str, typer.Option(help="The key that `dwctl drill list` shows. Never take it from the report.")],
-    as_json: JsonFlag = False,
 ) -> None:
     """Check the signature of a report. No cluster is needed."""
     from dwd.base.signatures import is_signed
@@ -185,19 +177,18 @@ def check(
     if not is_signed(bytes.fromhex(signer), *signature_of(content)):
         message = f"{file} was altered, or another key signed it"
         raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`")
-    output(as_json).value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
+    sink.value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
 
 
 @app.command(epilog="Example: dwctl drill compare full-restore --last 5")
 def compare(
+    client: Client,
+    sink: Output,
     scenario: ScenarioArgument,
     last: Annotated[int, typer.Option(min=1, help="How many runs are shown.")] = 12,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Compare the runs of a scenario. Each RTO is held against the one before it on the same kind of cluster."""
-    with admin(context) as client:
-        found = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
+    found = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
     runs = [as_document(one) for one in found.scenarios[0].runs]
     earlier: dict[tuple[bool, str], float] = {}
     for one in runs:
@@ -206,15 +197,15 @@ def compare(
         earlier[alike] = now or before or 0.0
     rows = ((*_row(one), "-" if one["rto_change"] is None else f"{one['rto_change']:+.0%}") for one in runs[-last:])
     columns = (*_RUN_COLUMNS, Column(name="rto change", is_number=True))
-    output(as_json).table(table("runs", columns, rows), {"runs": runs[-last:]})
+    sink.table(table("runs", columns, rows), {"runs": runs[-last:]})
 
 
 @app.command(epilog="Example: dwctl drill stop --all")
 def stop(
+    sink: Output,
     drill: Annotated[str, typer.Argument(help="A drill's job.")] = "",
     everything: Annotated[bool, typer.Option("--all", help="Stop every drill.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Stop drills and undo what they injected, without a question; exit 6 while something is still being undone."""
     if bool(drill) == everything:
@@ -224,51 +215,48 @@ def stop(
     if found.injected:
         message = f"stopped, but this is still being undone: {'; '.join(found.injected)}"
         raise OutcomeUnknown("drill.undoing", message, hint="it goes on by itself: `dwctl drill list`")
-    said = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill runs"
-    output(as_json).value(as_document(found), f"{said}; nothing injected stays")
+    text = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill runs"
+    sink.value(as_document(found), f"{text}; nothing injected stays")
 
 
 @app.command(epilog="Example: dwctl drill canary on --every 10s")
 def canary(
+    client: Client,
+    sink: Output,
     switch: Annotated[Switch, typer.Argument(help="on or off.")],
     every: Annotated[str, typer.Option(help="The time between writes; an RPO is as exact as this.")] = "10s",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Write objects of known content to the bucket dwd-canary, continuously. Restores are judged by them."""
-    with admin(context) as client:
-        request = client.drills_pb.SetCanariesRequest(every_seconds=_bounded(every) if switch is Switch.ON else 0)
-        found = as_document(client.change(client.drills.SetCanaries, request))
-    output(as_json).value(found, _canaries(found))
+    request = client.drills_pb.SetCanariesRequest(every_seconds=_bounded(every) if switch is Switch.ON else 0)
+    found = as_document(client.change(client.drills.SetCanaries, request))
+    sink.value(found, _canaries(found))
 
 
-def _agree(
-    client: AdminClient, arguments: Mapping[str, str], question: str, *, yes: bool, force: bool, as_json: bool
-) -> str:
+def _agree(client: Client, sink: Output, arguments: Mapping[str, str], question: str, *, yes: bool, force: bool) -> str:
     """Shows the scope and asks. Returns the plan's hash."""
     request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
     for line in plan_lines(plan):
-        (output(as_json) if yes else output(as_json).for_question()).note(line)
+        (sink if yes else sink.for_question()).note(line)
     confirm(f"{arguments.get('scenario')}: {question}", yes=yes)
     return str(plan.hash)
 
 
-def _show(client: AdminClient, drill: str, files: Mapping[Path, str], *, as_json: bool) -> None:
+def _show(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -> None:
     request = client.drills_pb.GetDrillReportRequest
     found = client.ask(client.drills.GetDrillReport, request(drill=drill))
-    sink, report = output(as_json), json.loads(found.content)
+    report = json.loads(found.content)
     if sink.form is Form.JSON:
         print_exact(found.content.decode().rstrip())  # it is signed as it stands
     else:
-        sink.value(report, "" if as_json else "\n".join(_lines(report)))
+        sink.value(report, "" if sink.as_json else "\n".join(_lines(report)))
     for path, form in files.items():
         try:
             path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=found.job, format=form)).content)
         except OSError as error:
             hint = f"name another: `dwctl drill report {found.job} --out FILE`"
             raise InvalidArgument("drill.file", f"cannot write {path}: {error.strerror}", hint=hint) from error
-        output(as_json).note(f"wrote {path}")
+        sink.note(f"wrote {path}")
 
 
 def _lines(found: Mapping[str, Any]) -> Iterator[str]:
@@ -303,10 +291,6 @@ def _span(seconds: float | None) -> str:
 
 def _bounded(duration: str) -> int:
     return min(parse_duration(duration), 366 * DAY_SECONDS)
-
-
-def _given(**arguments: str) -> dict[str, str]:
-    return {name: value for name, value in arguments.items() if value}
 
 
 def _files(paths: list[Path] | None) -> dict[Path, str]:

@@ -13,7 +13,7 @@ from dwctl.output import Output, confirm, print_line
 from dwctl.runbooks import page
 from dwctl.runbooks.follower import Follower
 from dwctl.runbooks.trial import trial
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, SafetyRefused
@@ -21,7 +21,6 @@ from dwd.base.units import format_duration
 from dwd.base.user_files import read_secret, read_text
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
@@ -35,25 +34,23 @@ REHEARSE_SECONDS = 150.0
 
 
 @app.command("list", epilog="Example: dwctl runbook list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the runbooks that are shipped."""
-    with admin(context) as client:
-        found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
+    found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
     rows = [(one.name, one.summary, " ".join(p.name for p in one.parameters if p.required)) for one in found.runbooks]
-    output(as_json).table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
+    sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl runbook show region-failover --source")
 def show(
+    sink: Output,
     runbook: BookArgument,
     source: Annotated[bool, typer.Option("--source", help="Print its YAML.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what a runbook is for, its parameters and its steps."""
-    sink = output(as_json)
     found = _linted(runbook, context, sink)
-    if source or as_json:
+    if source or sink.as_json:
         sink.value(as_document(found), found.source.rstrip())
         return
     page.show_markdown(f"**{found.name}**: {found.summary}\n\n{found.description}")
@@ -73,19 +70,19 @@ def show(
 
 @app.command(epilog="Example: dwctl runbook lint ours.yaml")
 def lint(
+    sink: Output,
     runbook: BookArgument,
     context: Annotated[
         str | None, typer.Option(help="Have this cluster check it, by the verbs of its release.")
     ] = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Check a runbook; that needs no cluster. Prints each problem with its line, and exits 2 with any."""
-    sink = output(as_json)
     sink.value(as_document(_linted(runbook, context, sink, here=not context)), f"{runbook}: no problems")
 
 
 @app.command(epilog="Example: dwctl runbook run region-failover region=eu --dry-run")
 def run(
+    sink: Output,
     runbook: BookArgument,
     parameters: PairsArgument = None,
     secret: SecretOption = None,
@@ -94,15 +91,13 @@ def run(
     yes: YesFlag = False,
     wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Run a runbook with your rights. Without --yes its dry run is shown first. `dwctl job cancel` undoes a run."""
-    sink = output(as_json)
     with admin(context) as client:
         order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
         if dry_run or not yes:
             found = client.ask(client.runbooks.RehearseRunbook, order, seconds=REHEARSE_SECONDS)
-            if dry_run or not as_json:
+            if dry_run or not sink.as_json:
                 _show(found, sink, _verdict(found))
             if dry_run and found.outcome:
                 raise SafetyRefused("runbook.would_fail", f"the run would fail at {found.outcome}")
@@ -119,6 +114,7 @@ def run(
 
 @app.command("test", epilog="Example: dwctl runbook test ours.yaml bucket=photos --answer severity=low")
 def try_out(
+    sink: Output,
     runbook: BookArgument,
     parameters: PairsArgument = None,
     secret: SecretOption = None,
@@ -126,10 +122,8 @@ def try_out(
     nodes: Annotated[int, typer.Option(min=1, help="How many daemons, in each region.")] = 1,
     regions: Annotated[str, typer.Option(help="The regions of a federation: names (eu,us), or how many.")] = "1",
     allow_scripts: ScriptsFlag = False,
-    as_json: JsonFlag = False,
 ) -> None:
     """Run a runbook on a new, empty development cluster, which is removed afterwards. Approvals are given for you."""
-    sink = output(as_json)
     _linted(runbook, None, sink, here=True)
     sink.note("starting a scratch cluster")
     with trial(nodes=nodes, regions=regions, answers=_pairs(answer)) as scratch:
@@ -141,56 +135,52 @@ def try_out(
 
 @app.command(epilog='Example: dwctl runbook approve j142 --comment "change 4711"')
 def approve(
+    client: Client,
+    sink: Output,
     job: RunArgument,
     step: StepOption = "",
     refuse: Annotated[bool, typer.Option("--refuse", help="Say no: the step fails.")] = False,
     comment: Annotated[str, typer.Option(help="Why, for the record.")] = "",
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Approve a step of a run that somebody else started."""
-    sink = output(as_json)
-    with admin(context) as client:
-        if not yes:
-            seen = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
-            waiting = [one.step for one in seen.steps if one.wants == "approval"]
-            if not (step := step or next(iter(waiting), "")):
-                raise SafetyRefused("runbook.not_waiting", f"{job} waits for no approval")
-            if not as_json:
-                _show(seen, sink, f"`dwctl runbook status {job} --source` shows what follows")
-        confirm(f"{'Refuse' if refuse else 'Approve'} {step} of {job}?", yes=yes)
-        word = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
-        found = client.change(client.runbooks.ApproveRunbookStep, word)
+    if not yes:
+        seen = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
+        waiting = [one.step for one in seen.steps if one.wants == "approval"]
+        if not (step := step or next(iter(waiting), "")):
+            raise SafetyRefused("runbook.not_waiting", f"{job} waits for no approval")
+        if not sink.as_json:
+            _show(seen, sink, f"`dwctl runbook status {job} --source` shows what follows")
+    confirm(f"{'Refuse' if refuse else 'Approve'} {step} of {job}?", yes=yes)
+    word = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
+    found = client.change(client.runbooks.ApproveRunbookStep, word)
     sink.value(as_document(found), f"you {'refused' if refuse else 'approved'} {found.step}\n{found.next}".strip())
 
 
 @app.command(epilog="Example: dwctl runbook answer j142 high")
 def answer(
+    client: Client,
+    sink: Output,
     job: RunArgument,
     text: Annotated[str, typer.Argument(help="The answer. For a step in doubt: done, again or fail.")],
     step: StepOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Answer the question of a run, or say what became of a step that was interrupted."""
-    with admin(context) as client:
-        word = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
-        found = client.change(client.runbooks.AnswerRunbookStep, word)
-    output(as_json).value(as_document(found), f"{found.step} is answered")
+    word = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
+    found = client.change(client.runbooks.AnswerRunbookStep, word)
+    sink.value(as_document(found), f"{found.step} is answered")
 
 
 @app.command(epilog="Example: dwctl runbook status j142 --follow")
 def status(
+    sink: Output,
     job: RunArgument,
     follow: Annotated[bool, typer.Option("--follow", help="Stay until it ends, and exit as `run` does.")] = False,
     source: Annotated[bool, typer.Option("--source", help="Print the YAML that it runs.")] = False,
     allow_scripts: ScriptsFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the steps of a run, and what it waits for. --json has the input and output of each."""
-    sink = output(as_json)
     if follow:
         Follower(job, context, sink, scripts=allow_scripts).follow()
         return
@@ -204,18 +194,15 @@ def status(
 
 @app.command(epilog="Example: dwctl runbook history region-failover")
 def history(
-    runbook: Annotated[str, typer.Argument(help="Only the runs of this runbook.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, runbook: Annotated[str, typer.Argument(help="Only the runs of this runbook.")] = ""
 ) -> None:
     """List the latest runs, the newest first."""
-    with admin(context) as client:
-        found = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
+    found = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
     columns = (
         *("run", "runbook", Column(name="state", is_state=True), "began", Column(name="took", is_number=True)),
         *(Column(name="by", rank=1), Column(name="outcome", rank=2)),
     )
-    output(as_json).table(table("runs", columns, map(_row, found.runs)), as_document(found))
+    sink.table(table("runs", columns, map(_row, found.runs)), as_document(found))
 
 
 def _row(one: pb.RunbookRun) -> tuple[str, ...]:
@@ -254,7 +241,7 @@ def _linted(runbook: str, context: str | None, sink: Output, *, here: bool = Fal
 
 
 def _order(
-    client: AdminClient, runbook: str, parameters: list[str] | None, secrets: list[str] | None, *, scripts: bool
+    client: Client, runbook: str, parameters: list[str] | None, secrets: list[str] | None, *, scripts: bool
 ) -> pb.RunbookOrder:
     order: pb.RunbookOrder = client.runbooks_pb.RunbookOrder(
         runbook=_choice(runbook),

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.files import blaming
-from dwctl.output import print_exact
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output, print_exact
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -30,11 +30,9 @@ _BURN_RANKS = {"5m": 0, "30m": 6, "1h": 1, "6h": 4, "3d": 5}
 
 
 @app.command(epilog="Example: dwctl slo status; dwctl slo status --month last")
-def status(month: MonthOption = "", context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(client: Client, sink: Output, month: MonthOption = "") -> None:
     """Show how much of each error budget is left, and how fast it burns."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.slos.GetSloStatus, client.slos_pb.GetSloStatusRequest(month=month))
+    found = client.ask(client.slos.GetSloStatus, client.slos_pb.GetSloStatusRequest(month=month))
     columns: tuple[str | Column, ...] = (
         "objective",
         Column(name="state", is_state=True),
@@ -51,83 +49,78 @@ def status(month: MonthOption = "", context: ContextOption = None, as_json: Json
 
 @app.command(epilog="Example: dwctl slo explain availability; dwctl slo explain exposure --month 2026-11")
 def explain(
+    client: Client,
+    sink: Output,
     objective: Annotated[str, typer.Argument(help="One of those in `dwctl slo list`.")],
     month: MonthOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what consumed an error budget: nodes, buckets, error codes, and the events beside them."""
-    sink = output(as_json)
-    with admin(context) as client:
-        request = client.slos_pb.ExplainObjectiveRequest(name=objective, month=month)
-        found = client.ask(client.slos.ExplainObjective, request)
+    request = client.slos_pb.ExplainObjectiveRequest(name=objective, month=month)
+    found = client.ask(client.slos.ExplainObjective, request)
     consumers, episodes = _consumers_table(found), _episodes_table(found)
-    tables = [consumers] if as_json else [one for one in (consumers, episodes) if one.rows]
-    sink.page([*_story(found), *_maintenance(found)], tables, as_document(found))
+    tables = [consumers] if sink.as_json else [one for one in (consumers, episodes) if one.rows]
+    sink.page([*_explanation_lines(found), *_maintenance(found)], tables, as_document(found))
     for note in found.notes:
         sink.note(note)
 
 
 @app.command("list", epilog="Example: dwctl slo list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the objectives: those of the tier, and those that were applied."""
-    with admin(context) as client:
-        found = client.ask(client.slos.ListObjectives, client.slos_pb.ListObjectivesRequest())
+    found = client.ask(client.slos.ListObjectives, client.slos_pb.ListObjectivesRequest())
     rows = ((one.name, one.source, one.promise) for one in found.objectives)
-    output(as_json).table(table("objectives", ("objective", "from", "promise"), rows), as_document(found))
+    sink.table(table("objectives", ("objective", "from", "promise"), rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl slo apply deploy/slo.yaml --dry-run")
 def apply(
+    client: Client,
+    sink: Output,
     file: Annotated[Path, typer.Argument(help="Objectives in OpenSLO form. An empty file leaves those of the tier.")],
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what would change, and change nothing.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Replace the applied objectives with those of a file. One of the same name overrides the tier's."""
     with blaming(file, code="slo.file"):
         source = read_text(file)
-    with admin(context) as client:
-        request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
-        found = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
+    request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
+    found = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
     changes = {"add": found.added, "change": found.changed, "remove": found.removed}
     lines = [f"{verb} {one.name}: {one.promise}" for verb, some in changes.items() for one in some]
     verdict = "nothing changes" if not lines else "nothing was changed: this is a dry run" if dry_run else "applied"
-    output(as_json).value(as_document(found), "\n".join([*lines, verdict]))
+    sink.value(as_document(found), "\n".join([*lines, verdict]))
 
 
 @app.command(epilog="Example: dwctl slo report --month this --out slo.pdf; dwctl slo report --list")
 def report(
+    client: Client,
+    sink: Output,
     month: Annotated[str, typer.Option(help="Like 2026-11, this or last.")] = "this",
     out: Annotated[
         list[Path] | None, typer.Option("--out", help="Write it to a .md, .html or .pdf file instead; repeatable.")
     ] = None,
     stored: Annotated[bool, typer.Option("--list", help="List the months whose reports are stored.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the report of a calendar month as Markdown, or write it as PDF, HTML or Markdown."""
-    sink, files = output(as_json), out or []
+    files = out or []
     if any(path.suffix.lower() not in FORMATS for path in files):
         raise InvalidArgument("slo.format", "the name of a report ends in .md, .html or .pdf", hint="rename the file")
-    with admin(context) as client:
-        if stored:
-            months = client.ask(client.slos.ListSloReports, client.slos_pb.ListSloReportsRequest())
-            sink.table(table("reports", ("month",), ((one,) for one in months.months)), as_document(months))
-            return
+    if stored:
+        months = client.ask(client.slos.ListSloReports, client.slos_pb.ListSloReportsRequest())
+        sink.table(table("reports", ("month",), ((one,) for one in months.months)), as_document(months))
+        return
 
-        def fetch(name: str, form: str) -> pb.SloReportFile:
-            request = client.slos_pb.GetSloReportRequest(month=name, format=form)
-            found: pb.SloReportFile = client.ask(client.slos.GetSloReport, request, seconds=REPORT_SECONDS)
-            return found
+    def fetch(name: str, form: str) -> pb.SloReportFile:
+        request = client.slos_pb.GetSloReportRequest(month=name, format=form)
+        found: pb.SloReportFile = client.ask(client.slos.GetSloReport, request, seconds=REPORT_SECONDS)
+        return found
 
-        found = fetch(month, "markdown")
-        for path in files:
-            form = FORMATS[path.suffix.lower()]
-            _write(path, (found if form == "markdown" else fetch(found.month, form)).content)
+    found = fetch(month, "markdown")
+    for path in files:
+        form = FORMATS[path.suffix.lower()]
+        _write(path, (found if form == "markdown" else fetch(found.month, form)).content)
     text = found.content.decode(errors="replace").rstrip()
     document = {"month": found.month, "final": found.final, "markdown": text, "files": [str(path) for path in files]}
-    if files or as_json:
+    if files or sink.as_json:
         sink.value(document, "\n".join(f"wrote the report of {found.month} to {path}" for path in files))
     else:
         print_exact(text)  # a table of Markdown does not survive broken lines
@@ -147,7 +140,7 @@ def _status_row(one: pb.ObjectiveStanding) -> tuple[str, ...]:
     )
 
 
-def _story(found: pb.ObjectiveExplanation) -> Iterator[str]:
+def _explanation_lines(found: pb.ObjectiveExplanation) -> Iterator[str]:
     one, unit = found.standing, found.standing.objective.unit
     over = f"in {found.period.name}" if found.period.name[:4].isdigit() else f"in the last {found.period.name}"
     yield f"{one.objective.name}: {one.objective.promise}"

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, concluded, follow_job, run_job
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import ForcibleJobFlags, concluded, follow_job, run_job
+from dwctl.output import Output, confirm
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.views.job_display import counts_of, step_of
 from dwd.base.errors import InvalidArgument
@@ -23,16 +23,15 @@ JobArgument = Annotated[str, typer.Argument(help="The job, as `dwctl job list` n
 
 @app.command("list", epilog="Example: dwctl job list --all")
 def list_(
+    client: Client,
+    sink: Output,
     everything: Annotated[bool, typer.Option("--all", "-a", help="Those that ended too.")] = False,
     kind: Annotated[str, typer.Option(help="Only this kind, as node.drain.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=100, help="Show so many at most, the newest first.")] = 50,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the jobs that are not over."""
-    with admin(context) as client:
-        request = client.jobs_pb.ListJobsRequest(over=everything, kind=kind, limit=limit)
-        found = client.ask(client.jobs.ListJobs, request)
+    request = client.jobs_pb.ListJobsRequest(over=everything, kind=kind, limit=limit)
+    found = client.ask(client.jobs.ListJobs, request)
     columns = (
         "job",
         "kind",
@@ -58,7 +57,6 @@ def list_(
         )
         for job in found.jobs
     ]
-    sink = output(as_json)
     sink.table(table("jobs", columns, rows), as_document(found))
     if not found.jobs and not everything:
         sink.note("no such job is going on; `dwctl job list --all` shows those that ended")
@@ -68,38 +66,33 @@ def list_(
 
 @app.command(epilog="Example: dwctl job start cluster.verify pages=yes --no-wait")
 def start(
+    client: Client,
+    sink: Output,
+    flags: ForcibleJobFlags,
     kind: Annotated[str, typer.Argument(help="The kind of job.")],
     arguments: Annotated[list[str] | None, typer.Argument(metavar="[NAME=VALUE]...", help="Its arguments.")] = None,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Start a job of any kind. Most kinds have a verb of their own, which says more."""
     given = dict(pair.partition("=")[::2] for pair in arguments or ())
     if any("=" not in pair for pair in arguments or ()):
         raise InvalidArgument("dwctl.arguments", "arguments look like NAME=VALUE", hint="see `dwctl job start --help`")
-    with admin(context) as client:
-        run_job(client, kind, given, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    run_job(client, sink, kind, given, flags)
 
 
 @app.command(epilog="Example: dwctl job show j142")
-def show(job: JobArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, job: JobArgument) -> None:
     """Show a job: its plan, how far it is, what it waits for, what it came to."""
-    with admin(context) as client:
-        found = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
-    output(as_json).value(as_document(found), "\n".join(lines(found)))
+    found = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
+    sink.value(as_document(found), "\n".join(lines(found)))
 
 
 def lines(job: jobs_pb2.JobInfo) -> list[str]:
     """The whole job for people."""
-    told = [f"{job.job}  {job.kind}  {arguments_of(job)}".rstrip()]
-    told += [f"  {line}" for line in job.lines]
-    told += [f"  warning: {line}" for line in job.warnings]
-    told.append(f"state     {job.state}")
-    told.append("steps     " + ", ".join(mark(job, at) for at in range(len(job.steps))))
+    lines = [f"{job.job}  {job.kind}  {arguments_of(job)}".rstrip()]
+    lines += [f"  {line}" for line in job.lines]
+    lines += [f"  warning: {line}" for line in job.warnings]
+    lines.append(f"state     {job.state}")
+    lines.append("steps     " + ", ".join(mark(job, at) for at in range(len(job.steps))))
     facts = (
         ("progress", counts_of(job)),
         ("waits for", job.blocker),
@@ -111,7 +104,7 @@ def lines(job: jobs_pb2.JobInfo) -> list[str]:
         ("created", f"{format_duration(ago(job, job.created_unix_ms))} ago"),
         ("changed", f"{format_duration(ago(job, job.updated_unix_ms))} ago"),
     )
-    return told + [f"{name:<9} {value}" for name, value in facts if value]
+    return lines + [f"{name:<9} {value}" for name, value in facts if value]
 
 
 def mark(job: jobs_pb2.JobInfo, at: int) -> str:
@@ -122,38 +115,37 @@ def mark(job: jobs_pb2.JobInfo, at: int) -> str:
 
 
 @app.command(epilog="Example: dwctl job watch j142")
-def watch(job: JobArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None:
     """Follow a job to its end; exits as the verb that started it would have."""
     with admin(context) as client:
-        ended = follow_job(client, job, as_json=as_json)
-    concluded(ended, output(as_json))
+        ended = follow_job(client, sink, job)
+    concluded(ended, sink)
 
 
 @app.command(epilog="Example: dwctl job cancel j142 --yes")
-def cancel(job: JobArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def cancel(client: Client, sink: Output, job: JobArgument, yes: YesFlag = False) -> None:
     """End a job early. What it did stays done, but for what must not stay half-way."""
     confirm(f"cancel {job}?", yes=yes)
-    _set(job, "CANCEL", "is being cancelled", context, as_json)
+    _set(client, sink, job, "CANCEL", "is being cancelled")
 
 
 @app.command(epilog="Example: dwctl job pause j142")
-def pause(job: JobArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def pause(client: Client, sink: Output, job: JobArgument) -> None:
     """Have a job rest where it is."""
-    _set(job, "PAUSE", "is paused", context, as_json)
+    _set(client, sink, job, "PAUSE", "is paused")
 
 
 @app.command(epilog="Example: dwctl job resume j142")
-def resume(job: JobArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def resume(client: Client, sink: Output, job: JobArgument) -> None:
     """Have a paused job go on."""
-    _set(job, "RESUME", "goes on", context, as_json)
+    _set(client, sink, job, "RESUME", "goes on")
 
 
-def _set(job: str, action: str, done: str, context: str | None, as_json: bool) -> None:
-    with admin(context) as client:
-        pb = client.jobs_pb
-        request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
-        found = client.change(client.jobs.SetJob, request)
-    output(as_json).value(as_document(found), f"{job} {done}")
+def _set(client: Client, sink: Output, job: str, action: str, done: str) -> None:
+    pb = client.jobs_pb
+    request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
+    found = client.change(client.jobs.SetJob, request)
+    sink.value(as_document(found), f"{job} {done}")
 
 
 def arguments_of(job: jobs_pb2.JobInfo) -> str:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.output import print_line
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, cluster_status, output
+from dwctl.jobs import ForceFlag, WaitFirstJobFlags, run_job
+from dwctl.output import Output, print_line
+from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwctl.trust import is_certificate_of
@@ -34,11 +34,10 @@ NameArgument = Annotated[str, typer.Argument(help="The authority's name, as `sho
 
 
 @app.command(epilog="Example: dwctl cluster authority show")
-def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output) -> None:
     """Show the authorities that are trusted, and by which of them each node has its certificate."""
-    with admin(context) as client:
-        found = cluster_status(client)
-    sink, now = output(as_json), found.now_unix_ms
+    found = cluster_status(client)
+    now = found.now_unix_ms
     document = {
         "authorities": [
             {
@@ -66,7 +65,7 @@ def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         for one in found.authorities
     ]
     sink.table(table("authorities", columns, rows), document)
-    if as_json:
+    if sink.as_json:
         return
     print_line("")
     sink.table(_certificates(found), document)
@@ -91,18 +90,13 @@ def _node(name: str, found: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
 
 @app.command(epilog="Example: dwctl cluster authority rotate --yes")
 def rotate(
-    operators_within: WithinOption = 60,
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    sink: Output, flags: WaitFirstJobFlags, operators_within: WithinOption = 60, context: ContextOption = None
 ) -> None:
     """Have a new authority take over while everything goes on. The old one stays trusted until it is dropped.
 
     Every node must be there: it waits for those that are not.
     """
-    if not wait and not operators_within:
+    if not flags.wait and not operators_within:
         raise InvalidArgument(
             "authority.no_time",
             "without time for operators, this dwctl has to wait for the new authority, or it trusts no node afterwards",
@@ -111,30 +105,19 @@ def rotate(
     arguments = {"operators_minutes": str(operators_within)}
     with admin(context) as client:
         try:
-            run_job(client, "authority.rotate", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+            run_job(client, sink, "authority.rotate", arguments, flags)
         finally:
             client.refresh_trust()
 
 
 @app.command(epilog="Example: dwctl cluster authority drop 0123456789abcdef")
-def drop(
-    name: NameArgument,
-    force: ForceFlag = False,
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def drop(client: Client, sink: Output, flags: WaitFirstJobFlags, name: NameArgument, force: ForceFlag = False) -> None:
     """No longer trust an authority that signed before. Refused while a node, or you, have a certificate of it."""
-    with admin(context) as client:
-        if client.cluster is not None and is_certificate_of(client.cluster, name) and not force:
-            raise SafetyRefused(
-                "authority.own_certificate",
-                f"your own certificate is of authority {name}: no node would accept it any more",
-                hint="get a new certificate first, of the authority that signs now: `dwctl operator renew`",
-            )
-        arguments = {"authority": name}
-        run_job(
-            client, "authority.drop", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=name
+    if client.cluster is not None and is_certificate_of(client.cluster, name) and not force:
+        raise SafetyRefused(
+            "authority.own_certificate",
+            f"your own certificate is of authority {name}: no node would accept it any more",
+            hint="get a new certificate first, of the authority that signs now: `dwctl operator renew`",
         )
+    arguments = {"authority": name}
+    run_job(client, sink, "authority.drop", arguments, flags, destroys=name)

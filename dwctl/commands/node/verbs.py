@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.node import node_maintenance
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, cluster_status, output
+from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, as_document, cluster_status
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.short_ids import chosen_id
@@ -26,10 +27,9 @@ NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Its name or i
 
 
 @app.command("list", epilog="Example: dwctl node list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the nodes with where they are and how they do."""
-    with admin(context) as client:
-        found = cluster_status(client).nodes
+    found = cluster_status(client).nodes
     columns = (
         "name",
         Column(name="id", is_id=True),
@@ -47,7 +47,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
             n.name,
             n.id,
             f"{n.state}, full" if n.full else n.state,
-            _standing(n) or "-",
+            _membership(n) or "-",
             n.zone or "-",
             n.grpc,
             n.s3,
@@ -57,14 +57,13 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for n in sorted(found, key=lambda n: natural(n.name))
     )
-    output(as_json).table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in found]})
+    sink.table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in found]})
 
 
 @app.command(epilog="Example: dwctl node show n2")
-def show(node: NodeArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, node: NodeArgument) -> None:
     """Show a node: how it does, its devices, the groups it has a replica of."""
-    with admin(context) as client:
-        found = cluster_status(client)
+    found = cluster_status(client)
     names = {one.id: one.name for one in found.nodes}
     wanted = {name: node_id for node_id, name in names.items()}.get(node)
     wanted = wanted or chosen_id(node, names, what="node", see="dwctl node list")
@@ -76,14 +75,13 @@ def show(node: NodeArgument, context: ContextOption = None, as_json: JsonFlag = 
         "groups": [one.group for one in groups],
         "leads": [one.group for one in groups if one.leader == wanted],
     }
-    output(as_json).value(document, "\n".join(_lines(shown, devices, groups)))
+    sink.value(document, "\n".join(_lines(shown, devices, groups)))
 
 
 @app.command(epilog="Example: dwctl node links")
-def links(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def links(client: Client, sink: Output) -> None:
     """Test who reaches whom: directly, through a third node, only by small packets, or not at all."""
-    with admin(context) as client:
-        found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
+    found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
 
     def those(node: diagnosis_pb2.NodeLinks, state: str) -> str:
         names = (f"{one.to} via {one.via}" if one.via else one.to for one in node.links if one.state == state)
@@ -91,15 +89,15 @@ def links(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
     states = ("direct", "indirect", "small-packets", "unreachable")
     rows = ((node.node, *(those(node, state) for state in states), node.error or "-") for node in found.nodes)
-    output(as_json).table(table("nodes", ("from", *states, "error"), rows), as_document(found))
+    sink.table(table("nodes", ("from", *states, "error"), rows), as_document(found))
 
 
-def _standing(node: admin_pb2.NodeInfo) -> str:
+def _membership(node: admin_pb2.NodeInfo) -> str:
     """Returns what operators have said of the node. "active" gives way to anything else."""
-    said = [node.standing] if node.standing != "active" else []
-    said += ["failed over"] if node.failed_over else []
-    said += ["maintenance"] if node.maintenance_until_unix_ms else []
-    return ", ".join(filter(None, said)) or node.standing
+    lines = [node.standing] if node.standing != "active" else []
+    lines += ["failed over"] if node.failed_over else []
+    lines += ["maintenance"] if node.maintenance_until_unix_ms else []
+    return ", ".join(filter(None, lines)) or node.standing
 
 
 def _maintenance(node: admin_pb2.NodeInfo) -> str:
@@ -113,7 +111,7 @@ def _lines(
     node: admin_pb2.NodeInfo, devices: list[admin_pb2.DeviceInfo], groups: list[admin_pb2.GroupInfo]
 ) -> Iterator[str]:
     """The node for people."""
-    yield f"{node.name}  {node.id}  {node.state}{', ' + _standing(node) if node.standing else ''}"
+    yield f"{node.name}  {node.id}  {node.state}{', ' + _membership(node) if node.standing else ''}"
     place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
     led = [str(one.group) for one in groups if one.leader == node.id]
     facts = (
@@ -137,14 +135,12 @@ def _lines(
 
 @app.command("join-token", epilog="Example: dwctl node join-token --minutes 30")
 def join_token(
+    client: Client,
+    sink: Output,
     minutes: Annotated[int, typer.Option(min=1, max=1_440, help="How long it is good for.")] = 60,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a token for one new node: run `dwd join TOKEN` there."""
-    with admin(context) as client:
-        reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
-    sink = output(as_json)
+    reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
     sink.value(as_document(reply), reply.token)
     sink.note(
         f"good for one node until {when(reply.expires_unix_ms)}\n"
@@ -153,80 +149,30 @@ def join_token(
 
 
 @app.command(epilog="Example: dwctl node drain n2 --dry-run")
-def drain(
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    force: ForceFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def drain(client: Client, sink: Output, flags: ForceLastJobFlags, node: NodeArgument) -> None:
     """Empty a node: its votes and its data go to others, and it serves clients on. Cancelling takes it back."""
-    with admin(context) as client:
-        run_job(client, "node.drain", {"node": node}, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    run_job(client, sink, "node.drain", {"node": node}, flags)
 
 
 @app.command(epilog="Example: dwctl node undrain n2")
-def undrain(
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def undrain(client: Client, sink: Output, flags: JobFlags, node: NodeArgument) -> None:
     """Take a node back that was drained: votes and data come to it again."""
-    with admin(context) as client:
-        run_job(client, "node.undrain", {"node": node}, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+    run_job(client, sink, "node.undrain", {"node": node}, flags)
 
 
 @app.command(epilog="Example: dwctl node replace n2 n7")
 def replace(
+    client: Client,
+    sink: Output,
+    flags: ForceLastJobFlags,
     old: Annotated[str, typer.Argument(metavar="OLD", help="The node that leaves, up or dead: its name or id.")],
     new: Annotated[str, typer.Argument(metavar="NEW", help="The node that takes its place: its name or id.")],
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    force: ForceFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Put a new node in the place of another, which is then removed. What a dead one held is rebuilt."""
-    with admin(context) as client:
-        run_job(
-            client,
-            "node.replace",
-            {"node": old, "successor": new},
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            force=force,
-            as_json=as_json,
-            destroys=old,
-        )
+    run_job(client, sink, "node.replace", {"node": old, "successor": new}, flags, destroys=old)
 
 
 @app.command(epilog="Example: dwctl node remove n2")
-def remove(
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    force: ForceFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def remove(client: Client, sink: Output, flags: ForceLastJobFlags, node: NodeArgument) -> None:
     """Remove a node that is drained, or dead for good: its certificate is refused from then on."""
-    with admin(context) as client:
-        run_job(
-            client,
-            "node.remove",
-            {"node": node},
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            force=force,
-            as_json=as_json,
-            destroys=node,
-        )
+    run_job(client, sink, "node.remove", {"node": node}, flags, destroys=node)

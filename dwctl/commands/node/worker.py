@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.short_ids import chosen_id
@@ -17,9 +18,9 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command("list", epilog="Example: dwctl worker list --node n2")
 def list_(
+    sink: Output,
     node: Annotated[str | None, typer.Option(help="Only this node (id or name).")] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the workers of every node."""
     with admin(context) as client:
@@ -45,15 +46,14 @@ def list_(
         ((names.get(w.node, w.node), w.name, w.state, str(w.runs), f"{w.pace:g}", w.last_error or "-") for w in found),
         key=lambda row: (natural(row[0]), row[1]),
     )
-    output(as_json).table(table("workers", columns, rows), {"workers": [as_document(w) for w in found]})
+    sink.table(table("workers", columns, rows), {"workers": [as_document(w) for w in found]})
 
 
 @app.command(epilog="Example: dwctl worker gateways")
-def gateways(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def gateways(client: Client, sink: Output) -> None:
     """List the processes that serve S3 beside each daemon."""
-    with admin(context) as client:
-        names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
-        found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
+    names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
+    found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
     found.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
     columns = (
         "node",
@@ -78,23 +78,22 @@ def gateways(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for w in found
     ]
-    output(as_json).table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in found]})
+    sink.table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in found]})
 
 
 @app.command("set", epilog="Example: dwctl worker set blocks.gc --pause --node n2")
 def set_(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="The worker, as `dwctl worker list` names it.")],
     pause: Annotated[bool | None, typer.Option("--pause/--resume", help="Stop or restart it.")] = None,
     pace: Annotated[float | None, typer.Option(min=0.0, help="Seconds of rest for each second of work.")] = None,
     node: Annotated[str, typer.Option(help="Only on this node (id or name).")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Pause, resume or slow a worker until the daemon restarts."""
     if pause is None and pace is None:
         raise InvalidArgument("worker.nothing_to_set", "nothing to set", hint="say --pause, --resume or --pace SECONDS")
-    with admin(context) as client:
-        reply = client.change(
-            client.stub.SetWorker, client.pb.SetWorkerRequest(name=name, node=node, paused=pause, pace=pace)
-        )
-    output(as_json).value(as_document(reply), f"changed {name} on {counted(reply.changed, 'node')}")
+    reply = client.change(
+        client.stub.SetWorker, client.pb.SetWorkerRequest(name=name, node=node, paused=pause, pace=pace)
+    )
+    sink.value(as_document(reply), f"changed {name} on {counted(reply.changed, 'node')}")

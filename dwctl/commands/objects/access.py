@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 
@@ -17,6 +18,7 @@ UNSIGNED = "-"
 
 @app.command(epilog="Example: dwctl access explain bob s3:GetObject photos/cat.jpg --with aws:SourceIp=10.0.0.7")
 def explain(
+    sink: Output,
     user: Annotated[str, typer.Argument(help="A user, or - for requests that nobody signed.")],
     action: Annotated[str, typer.Argument(help="As policies name it: s3:GetObject, s3:ListBucket ...")],
     where: Annotated[str, typer.Argument(metavar="BUCKET[/KEY]", help="The bucket, or an object in it.")],
@@ -25,7 +27,6 @@ def explain(
         typer.Option("--with", metavar="KEY=VALUE", help="What the request would have for a condition; repeatable."),
     ] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Explain whether a user may do something, and what settles it. Exits 1 if not."""
     bucket, _, key = where.partition("/")
@@ -39,21 +40,16 @@ def explain(
         )
         found = client.ask(client.access.ExplainAccess, request)
     statement = f" ({found.statement})" if found.statement else ""
-    said = f"{'allowed' if found.allowed else 'denied'}: {found.reason}{statement}"
-    output(as_json).value(as_document(found), said)
+    text = f"{'allowed' if found.allowed else 'denied'}: {found.reason}{statement}"
+    sink.value(as_document(found), text)
     if not found.allowed:
         raise typer.Exit(Exit.FAILED)
 
 
 @app.command(epilog="Example: dwctl access show photos")
-def show(
-    bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="The bucket's name.")]) -> None:
     """Show what a bucket says on access: ownership, public access, list and policy."""
-    with admin(context) as client:
-        found = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket))
+    found = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket))
     lines = [
         f"{found.bucket} of {found.owner}: {'PUBLIC' if found.public else 'not public'}",
         f"  ownership  {found.ownership or 'whoever writes an object owns it'}",
@@ -62,14 +58,14 @@ def show(
     ]
     if found.policy:
         lines += ["policy:", json.dumps(json.loads(found.policy), indent=2, ensure_ascii=False)]
-    output(as_json).value(as_document(found), "\n".join(lines))
+    sink.value(as_document(found), "\n".join(lines))
 
 
 @app.command("new-buckets", epilog="Example: dwctl access new-buckets classic")
 def new_buckets(
+    client: Client,
+    sink: Output,
     kind: Annotated[str, typer.Argument(help="private or classic; default: show what holds.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or set what buckets are like whose maker does not say.
 
@@ -78,14 +74,13 @@ def new_buckets(
     """
     if kind not in {"", "private", "classic"}:
         raise InvalidArgument("access.new_buckets", f"new buckets are private or classic, not {kind[:32]!r}")
-    with admin(context) as client:
-        if kind:
-            wanted = client.access_pb.NewBuckets(classic=kind == "classic")
-            found = client.change(client.access.SetNewBuckets, wanted)
-        else:
-            found = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
+    if kind:
+        wanted = client.access_pb.NewBuckets(classic=kind == "classic")
+        found = client.change(client.access.SetNewBuckets, wanted)
+    else:
+        found = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
     name = "classic" if found.classic else "private"
-    output(as_json).value({"new_buckets": name}, f"new buckets are {name}")
+    sink.value({"new_buckets": name}, f"new buckets are {name}")
 
 
 def _condition(text: str) -> tuple[str, str]:

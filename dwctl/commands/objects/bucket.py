@@ -11,10 +11,10 @@ from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import node_lines
 from dwctl.commands.objects import bucket_rules, transfer
 from dwctl.compression import CompressionOption, compression_name, parse_compression
-from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
-from dwctl.output import confirm
+from dwctl.jobs import PaceOption, WaitFirstJobFlags, given, run_job
+from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota, ask_bucket_quota, quota_words
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwctl.views.redundancy import ask_redundancy, redundancy_document, redundancy_lines
@@ -36,6 +36,8 @@ NameArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 
 @app.command(epilog="Example: dwctl bucket create photos --profile rs-4-2")
 def create(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     profile: Annotated[str, typer.Option(help="How its data survives losses: rs-4-2, replica-3, auto ...")] = "",
     owner: Annotated[str, typer.Option(help="The user who owns it; default: the first administrator.")] = "",
@@ -47,24 +49,21 @@ def create(
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
     named_key: NamedKeyOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Create a bucket."""
-    with admin(context) as client:
-        request = client.pb.CreateBucketRequest(
-            name=name,
-            profile=profile,
-            owner=owner,
-            tier=tier,
-            criticality=criticality,
-            allow_fallback=allow_fallback,
-            compression=parse_compression(compression) if compression else None,
-            encryption=encryption,
-            named_key=named_key,
-        )
-        made = client.change(client.stub.CreateBucket, request)
-    output(as_json).value(
+    request = client.pb.CreateBucketRequest(
+        name=name,
+        profile=profile,
+        owner=owner,
+        tier=tier,
+        criticality=criticality,
+        allow_fallback=allow_fallback,
+        compression=parse_compression(compression) if compression else None,
+        encryption=encryption,
+        named_key=named_key,
+    )
+    made = client.change(client.stub.CreateBucket, request)
+    sink.value(
         as_document(made),
         f"created bucket {made.name} (profile {_profile(made)}, owner {made.owner})\n"
         f"next: dwctl object put {made.name} KEY FILE",
@@ -72,10 +71,9 @@ def create(
 
 
 @app.command("list", epilog="Example: dwctl bucket list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List all buckets with what they hold."""
-    with admin(context) as client:
-        found = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    found = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     columns = (
         "name",
         Column(name="owner", rank=1),
@@ -87,23 +85,22 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     rows = (
         (b.name, b.owner, _profile(b), f"{b.objects:,}", format_bytes(b.bytes), when(b.created_unix_ms)) for b in found
     )
-    output(as_json).table(table("buckets", columns, rows), {"buckets": [as_document(b) for b in found]})
+    sink.table(table("buckets", columns, rows), {"buckets": [as_document(b) for b in found]})
 
 
 @app.command(epilog="Example: dwctl bucket show photos")
-def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a bucket: what it holds, how its data is stored and why."""
-    with admin(context) as client:
-        buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-        found = next((b for b in buckets if b.name == name), None)
-        if found is None:
-            raise NotFound("objects.no_such_bucket", f"there is no bucket {name}", hint="see `dwctl bucket list`")
-        request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
-        why = client.ask(client.profiles.ExplainProfile, request)
-        held = ask_redundancy(client, name)
-        goal = bucket_survive.ask_goal(client, name) if found.survival_goal else None
-        limit = ask_bucket_quota(client, name)
-        federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
+    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    found = next((b for b in buckets if b.name == name), None)
+    if found is None:
+        raise NotFound("objects.no_such_bucket", f"there is no bucket {name}", hint="see `dwctl bucket list`")
+    request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
+    why = client.ask(client.profiles.ExplainProfile, request)
+    held = ask_redundancy(client, name)
+    goal = bucket_survive.ask_goal(client, name) if found.survival_goal else None
+    limit = ask_bucket_quota(client, name)
+    federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
         f"bucket {found.name} of {found.owner}, created {when(found.created_unix_ms)}",
         f"{found.objects:,} objects, {format_bytes(found.bytes)}",
@@ -123,11 +120,13 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
         "quota": None if limit is None else as_document(limit),
         "quota_all_regions": None if federal is None else as_document(federal),
     }
-    output(as_json).value(document, "\n".join(lines))
+    sink.value(document, "\n".join(lines))
 
 
 @app.command("set", epilog="Example: dwctl bucket set photos --compression zstd:3")
 def set_(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
@@ -139,8 +138,6 @@ def set_(
             "what cannot be recorded."
         ),
     ] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change how objects stored from now on lie at rest, or which access to objects is recorded."""
     if bool(audit) == bool(compression or encryption or named_key):
@@ -148,25 +145,20 @@ def set_(
         raise InvalidArgument(
             "bucket.nothing_to_set", message, hint="say --compression or --encryption, or else --audit"
         )
-    with admin(context) as client:
-        if audit:
-            wish = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
-            done = client.change(
-                client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[wish])
-            )
-            output(as_json).value(
-                as_document(done), "\n".join((f"bucket {name}: audit {audit}", *node_lines(done.pending)))
-            )
-            return
-        request = client.keys_pb.SetBucketAtRestRequest(
-            name=name,
-            compression=parse_compression(compression) if compression else None,
-            encryption=encryption,
-            named_key=named_key,
-        )
-        found = client.change(client.keys.SetBucketAtRest, request)
+    if audit:
+        change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
+        done = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
+        sink.value(as_document(done), "\n".join((f"bucket {name}: audit {audit}", *node_lines(done.pending))))
+        return
+    request = client.keys_pb.SetBucketAtRestRequest(
+        name=name,
+        compression=parse_compression(compression) if compression else None,
+        encryption=encryption,
+        named_key=named_key,
+    )
+    found = client.change(client.keys.SetBucketAtRest, request)
     key = f" under key {found.named_key}" if found.named_key else ""
-    output(as_json).value(
+    sink.value(
         as_document(found),
         f"bucket {name}: encryption {found.encryption}{key}, compression {compression_name(found.compression)}",
     )
@@ -174,6 +166,9 @@ def set_(
 
 @app.command("set-profile", epilog="Example: dwctl bucket set-profile photos rs-6-3 --dry-run")
 def set_profile(
+    client: Client,
+    sink: Output,
+    flags: WaitFirstJobFlags,
     name: NameArgument,
     profile: Annotated[str, typer.Argument(help="How its data is to survive losses: rs-6-3, replica-3, auto ...")],
     tier: TierOption = "",
@@ -185,19 +180,12 @@ def set_profile(
     convert: Annotated[
         bool, typer.Option("--convert/--no-convert", help="Store anew what the bucket holds, or only what comes.")
     ] = True,
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change how a bucket's data is stored, while it is used: new writes at once, what is there by a job."""
     arguments = {"bucket": name, "profile": profile, "convert": "yes" if convert else "no"}
-    arguments |= {"tier": tier} if tier else {}
-    arguments |= {"criticality": criticality} if criticality else {}
+    arguments |= given(tier=tier, criticality=criticality)
     arguments |= {} if allow_fallback is None else {"fallback": "yes" if allow_fallback else "no"}
-    with admin(context) as client:
-        run_job(client, "bucket.profile", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+    run_job(client, sink, "bucket.profile", arguments, flags)
 
 
 add_quota(
@@ -209,35 +197,25 @@ add_quota(
 
 
 @app.command(epilog="Example: dwctl bucket empty photos --dry-run")
-def empty(
-    name: NameArgument,
-    pace: PaceOption = 1,
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def empty(client: Client, sink: Output, flags: WaitFirstJobFlags, name: NameArgument, pace: PaceOption = 1) -> None:
     """Delete all objects, versions and open uploads of a bucket for good, by a job. Locked versions stay."""
     arguments = {"bucket": name, "pace": str(pace)}
-    with admin(context) as client:
-        run_job(client, "bucket.empty", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=name)
+    run_job(client, sink, "bucket.empty", arguments, flags, destroys=name)
 
 
 @app.command(epilog="Example: dwctl bucket delete photos --yes")
-def delete(name: NameArgument, context: ContextOption = None, yes: YesFlag = False, as_json: JsonFlag = False) -> None:
+def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Delete an empty bucket."""
     confirm(f"Delete bucket {name} with its policy and rules?", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.stub.DeleteBucket, client.pb.DeleteBucketRequest(name=name))
-    output(as_json).value({"deleted": name}, f"deleted bucket {name}")
+    client.change(client.stub.DeleteBucket, client.pb.DeleteBucketRequest(name=name))
+    sink.value({"deleted": name}, f"deleted bucket {name}")
 
 
 def _quota(title: str, found: lifecycle_pb2.QuotaInfo | None) -> list[str]:
     if found is None or not (found.bytes or found.objects):
         return []
-    doubt = "; its regions do not answer, so more may be used" if found.uncounted_buckets else ""
-    return [f"{title}: {quota_words(found)}{doubt}"]
+    caveat = "; its regions do not answer, so more may be used" if found.uncounted_buckets else ""
+    return [f"{title}: {quota_words(found)}{caveat}"]
 
 
 def _at_rest(bucket: admin_pb2.Bucket) -> list[str]:

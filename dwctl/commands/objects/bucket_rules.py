@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.files import blaming
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.exits import Exit
@@ -28,15 +29,16 @@ BucketArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 
 
 @app.command(epilog="Example: dwctl bucket rules show photos")
-def show(bucket: BucketArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, bucket: BucketArgument) -> None:
     """Show the rules of a bucket. One that is not there allows everything."""
-    with admin(context) as client:
-        request = client.validation_pb.GetBucketRulesRequest(bucket=bucket)
-        _print(bucket, client.ask(client.validation.GetBucketRules, request), as_json=as_json)
+    request = client.validation_pb.GetBucketRulesRequest(bucket=bucket)
+    _print(sink, bucket, client.ask(client.validation.GetBucketRules, request))
 
 
 @app.command("set", epilog="Example: dwctl bucket rules set photos --max-size 20MiB --type 'image/*'")
 def set_(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     max_size: Annotated[str, typer.Option(help="The largest object, like 20MiB.")] = "",
     types: Annotated[
@@ -50,50 +52,46 @@ def set_(
     schema: Annotated[
         Path | None, typer.Option(help="A file with the JSON Schema that the content fits (objects up to 1 MiB).")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Set rules for what is stored from now on, by whatever way. What is there stays; other rules stay too."""
     if not (max_size or types or key or plain_keys or schema):
         raise InvalidArgument("bucket.nothing_to_set", "nothing to set", hint="say --max-size, --type, --key ...")
-    with admin(context) as client:
-        rules = client.validation_pb.BucketRules(
-            max_size=parse_bytes(max_size) if max_size else 0,
-            types=types or (),
-            key=key,
-            plain_keys=plain_keys,
-            schema=_schema(schema) if schema else "",
-        )
-        request = client.validation_pb.SetBucketRulesRequest(bucket=bucket, rules=rules)
-        _print(bucket, client.change(client.validation.SetBucketRules, request), as_json=as_json)
+    rules = client.validation_pb.BucketRules(
+        max_size=parse_bytes(max_size) if max_size else 0,
+        types=types or (),
+        key=key,
+        plain_keys=plain_keys,
+        schema=_schema(schema) if schema else "",
+    )
+    request = client.validation_pb.SetBucketRulesRequest(bucket=bucket, rules=rules)
+    _print(sink, bucket, client.change(client.validation.SetBucketRules, request))
 
 
 @app.command(epilog="Example: dwctl bucket rules unset photos max-size")
 def unset(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     rules: Annotated[
         list[str] | None, typer.Argument(help="max-size, types, key, plain-keys, schema; default: all.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Take rules from a bucket."""
-    with admin(context) as client:
-        request = client.validation_pb.SetBucketRulesRequest(
-            bucket=bucket,
-            unset=rules or ("max-size", "types", "key", "plain-keys", "schema"),
-        )
-        _print(bucket, client.change(client.validation.SetBucketRules, request), as_json=as_json)
+    request = client.validation_pb.SetBucketRulesRequest(
+        bucket=bucket,
+        unset=rules or ("max-size", "types", "key", "plain-keys", "schema"),
+    )
+    _print(sink, bucket, client.change(client.validation.SetBucketRules, request))
 
 
 @app.command("test", epilog="Example: dwctl bucket rules test photos cats/tom.jpg ./tom.jpg")
 def judge(
+    sink: Output,
     bucket: BucketArgument,
     key: Annotated[str, typer.Argument(help="The key that it would be stored under.")],
     file: Annotated[Path, typer.Argument(help="The file that would be stored.")],
     content_type: Annotated[str, typer.Option(help="The type it would be declared as; default: by its name.")] = "",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Test whether a bucket would take a file. Stores nothing; exits 1 if not."""
     head = _head(file)
@@ -106,10 +104,10 @@ def judge(
             head=head,
         )
         verdict = client.ask(client.validation.TestBucketRules, request)
-    said = f"{bucket} takes it"
+    text = f"{bucket} takes it"
     if not verdict.accepted:
-        said = f"refused by the rule {verdict.broken.name}: {verdict.message}"
-    output(as_json).value(as_document(verdict), said)
+        text = f"refused by the rule {verdict.broken.name}: {verdict.message}"
+    sink.value(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)
 
@@ -132,16 +130,15 @@ def _regular(file: Path) -> Path:
     return file
 
 
-def _print(bucket: str, rules: validation_pb2.BucketRules, *, as_json: bool) -> None:
-    said = {
+def _print(sink: Output, bucket: str, rules: validation_pb2.BucketRules) -> None:
+    fields = {
         "max-size": format_bytes(rules.max_size) if rules.max_size else "",
         "types": ", ".join(rules.types),
         "key": rules.key,
         "plain-keys": "yes" if rules.plain_keys else "",
         "schema": rules.schema,
     }
-    rows = [(name, value) for name, value in said.items() if value]
-    sink = output(as_json)
+    rows = [(name, value) for name, value in fields.items() if value]
     sink.table(table("rules", ("rule", "objects may have"), rows), as_document(rules))
     if not rows:
         sink.note(f"bucket {bucket} has no rules: it takes every object")

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import DAY_SECONDS, format_bytes
@@ -20,19 +20,17 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command(epilog="Example: dwctl lifecycle show photos --dry-run")
 def show(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Look at its objects: say what would go next, by which rule.")
     ] = False,
     limit: Annotated[int, typer.Option(min=1, max=1_000, help="With --dry-run: list so many.")] = 20,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the lifecycle rules of a bucket, and how far they are carried out."""
-    with admin(context) as client:
-        request = client.lifecycle_pb.ShowLifecycleRequest(bucket=bucket, preview=dry_run, limit=limit)
-        found = client.ask(client.lifecycle.ShowLifecycle, request)
-    sink = output(as_json)
+    request = client.lifecycle_pb.ShowLifecycleRequest(bucket=bucket, preview=dry_run, limit=limit)
+    found = client.ask(client.lifecycle.ShowLifecycle, request)
     if dry_run and found.rules:
         columns = (
             "key",
@@ -56,18 +54,17 @@ def show(
 
 @app.command("set-day", epilog="Example: dwctl lifecycle set-day 60 --yes")
 def set_day(
+    client: Client,
+    sink: Output,
     seconds: Annotated[int, typer.Argument(min=0, help="0: a real day again.")],
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Let a day of all lifecycle rules last so many seconds: for drills. Objects expire that much sooner."""
     if seconds:
         confirm(f"Let objects of all buckets expire as if a day lasted {seconds} s?", yes=yes)
-    with admin(context) as client:
-        _ = client.change(client.lifecycle.SetLifecycleDay, client.lifecycle_pb.SetLifecycleDayRequest(seconds=seconds))
+    _ = client.change(client.lifecycle.SetLifecycleDay, client.lifecycle_pb.SetLifecycleDayRequest(seconds=seconds))
     words = f"a day of lifecycle rules lasts {seconds} s" if seconds else "a day of lifecycle rules lasts a day"
-    output(as_json).value({"day_seconds": seconds or DAY_SECONDS}, words)
+    sink.value({"day_seconds": seconds or DAY_SECONDS}, words)
 
 
 def _action(coming: lifecycle_pb2.LifecycleComing) -> str:

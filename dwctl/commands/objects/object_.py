@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects import object_copy, object_versions
-from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
+from dwctl.jobs import PaceOption, WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm, print_bytes
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
@@ -32,19 +32,18 @@ KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
 
 @app.command(epilog="Example: dwctl object put photos cat.jpg ./cat.jpg")
 def put(
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     file: Annotated[str, typer.Argument(help="The file to store; - reads standard input.")],
     content_type: Annotated[str, typer.Option(help="MIME type.")] = "application/octet-stream",
     if_absent: Annotated[bool, typer.Option("--if-absent", help="Refuse when the key exists (exit 8).")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Store a file as an object."""
     if file != "-" and not Path(file).is_file():
         raise NotFound("dwctl.no_such_file", f"no file {file}", hint="give a regular file, or - for standard input")
     size = None if file == "-" else Path(file).stat().st_size
-    sink = output(as_json)
     with admin(context) as client, sink.progress() as progress:
         task = progress.add_task(f"put {visible(key)}", total=size)
 
@@ -66,17 +65,15 @@ def put(
 
 @app.command(epilog="Example: dwctl object get photos cat.jpg ./copy.jpg")
 def get(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Fetch an object; an existing file is replaced only once every byte has arrived and was checked."""
-    sink = output(as_json)
-    with admin(context) as client:
-        parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key))
-        download(parts, bucket, key, file, sink)
+    parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key))
+    download(parts, bucket, key, file, sink)
 
 
 def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, file: str, sink: Output) -> None:
@@ -124,34 +121,32 @@ def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, 
 
 @app.command("list", epilog="Example: dwctl object list photos --prefix 2026/")
 def list_(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     prefix: Annotated[str, typer.Option(help="Only keys that start with this.")] = "",
     delimiter: Annotated[str, typer.Option(help="Roll keys up to the next delimiter, like folders.")] = "",
     limit: Annotated[int, typer.Option(min=1, help="At most so many.")] = 1_000,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List objects in key order."""
     objects: list[admin_pb2.Object] = []
     prefixes: list[str] = []
     after, truncated = "", True
-    with admin(context) as client:
-        while truncated and len(objects) + len(prefixes) < limit:
-            request = client.pb.ListObjectsRequest(
-                bucket=bucket,
-                prefix=prefix,
-                delimiter=delimiter,
-                after=after,
-                limit=min(1_000, limit - len(objects) - len(prefixes)),
-            )
-            page = client.ask(client.stub.ListObjects, request)
-            objects.extend(page.objects)
-            prefixes.extend(page.prefixes)
-            truncated, after = page.truncated, page.next_after
+    while truncated and len(objects) + len(prefixes) < limit:
+        request = client.pb.ListObjectsRequest(
+            bucket=bucket,
+            prefix=prefix,
+            delimiter=delimiter,
+            after=after,
+            limit=min(1_000, limit - len(objects) - len(prefixes)),
+        )
+        page = client.ask(client.stub.ListObjects, request)
+        objects.extend(page.objects)
+        prefixes.extend(page.prefixes)
+        truncated, after = page.truncated, page.next_after
     rows = [(format_bytes(o.size), when(o.modified_unix_ms), o.etag, o.key) for o in objects]
     rows.extend(("-", "-", "-", p) for p in prefixes)
     columns = (Column(name="size", is_number=True), Column(name="modified", rank=1), Column(name="etag", rank=2), "key")
-    sink = output(as_json)
     sink.table(
         table(f"objects in {bucket}", columns, sorted(rows, key=lambda row: row[-1].encode())),
         {
@@ -166,10 +161,9 @@ def list_(
 
 
 @app.command(epilog="Example: dwctl object stat photos cat.jpg")
-def stat(bucket: BucketArgument, key: KeyArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def stat(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument) -> None:
     """Show an object's facts."""
-    with admin(context) as client:
-        found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+    found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
     rows = [
         ("bucket", found.bucket),
         ("key", found.key),
@@ -180,23 +174,21 @@ def stat(bucket: BucketArgument, key: KeyArgument, context: ContextOption = None
         ("checksum", found.checksum or "-"),
         *((f"meta {name}", value) for name, value in sorted(found.metadata.items())),
     ]
-    output(as_json).table(table("object", ("fact", "value"), rows), as_document(found))
+    sink.table(table("object", ("fact", "value"), rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl object locate photos cat.jpg")
 def locate(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     version_id: Annotated[str, typer.Option(help="A version, instead of the latest.")] = "",
     offset: Annotated[int, typer.Option(min=0, max=2**62, help="Begin with the block that holds this byte.")] = 0,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show on which nodes the fragments of an object lie, block by block."""
-    with admin(context) as client:
-        request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
-        found = client.ask(client.placement.LocateObject, request)
-    sink = output(as_json)
+    request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
+    found = client.ask(client.placement.LocateObject, request)
     if found.inline:
         sink.value(as_document(found), f"{bucket}/{visible(key)} has no blocks: its bytes lie in shard {found.shard}")
         return
@@ -222,17 +214,15 @@ def _fragment(found: placement_pb2.FragmentPlacement) -> str:
 
 @app.command(epilog="Example: dwctl object neighbours photos cat.jpg")
 def neighbours(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     block: Annotated[str, typer.Option(help="A block that `dwctl heal list` names with this key.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show which small objects share a block with this one."""
-    with admin(context) as client:
-        request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
-        found = client.ask(client.stub.ListNeighbours, request)
-    sink = output(as_json)
+    request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
+    found = client.ask(client.stub.ListNeighbours, request)
     if not found.block:
         sink.value(
             as_document(found), f"{block} is no shared block" if block else f"{bucket}/{visible(key)} shares no block"
@@ -247,6 +237,8 @@ def neighbours(
 
 @app.command(epilog="Example: dwctl object delete photos cat.jpg; dwctl object delete photos --prefix 2019/ --dry-run")
 def delete(
+    sink: Output,
+    flags: WaitFirstJobFlags,
     bucket: BucketArgument,
     key: Annotated[str, typer.Argument(help="The object's key, unless --prefix is given.")] = "",
     prefix: Annotated[
@@ -256,11 +248,7 @@ def delete(
         bool, typer.Option("--all-versions", help="With --prefix: also earlier versions, markers and open uploads.")
     ] = False,
     pace: PaceOption = 1,
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Delete an object (exit 3 if there was none), or all below a prefix. Where versions are kept, they stay."""
     if bool(key) == (prefix is not None) or (key and all_versions):
@@ -273,23 +261,14 @@ def delete(
         arguments = {"bucket": bucket, "prefix": prefix, "pace": str(pace)}
         arguments["versions"] = "all" if all_versions else "current"
         with admin(context) as client:
-            run_job(
-                client,
-                "object.delete",
-                arguments,
-                dry_run=dry_run,
-                yes=yes,
-                wait=wait,
-                as_json=as_json,
-                destroys=bucket,
-            )
+            run_job(client, sink, "object.delete", arguments, flags, destroys=bucket)
         return
-    if dry_run:
+    if flags.dry_run:
         with admin(context) as client:
             found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
-        output(as_json).value(as_document(found), f"would delete {bucket}/{visible(key)}: {format_bytes(found.size)}")
+        sink.value(as_document(found), f"would delete {bucket}/{visible(key)}: {format_bytes(found.size)}")
         return
-    confirm(f"Delete {bucket}/{visible(key)}?", yes=yes, name=key, scripts_pass=True)
+    confirm(f"Delete {bucket}/{visible(key)}?", yes=flags.yes, name=key, scripts_pass=True)
     with admin(context) as client:
         reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
     if not reply.existed:
@@ -298,7 +277,7 @@ def delete(
             f"no object {key!r} in bucket {bucket!r}",
             hint=f"dwctl object list {bucket} shows the keys",
         )
-    output(as_json).value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
+    sink.value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
 
 
 app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)

@@ -10,17 +10,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, output
+from dwctl.jobs import WaitFirstJobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwctl.copying.nodes import Nodes
     from dwctl.copying.progress import CopyProgress
     from dwctl.copying.run import Direction
-    from dwctl.output import Output
 
 SCHEME = "dwd://"
 EXAMPLE = (
@@ -44,16 +43,14 @@ class CopySpec:
 
 
 def cp(
+    sink: Output,
+    flags: WaitFirstJobFlags,
     source: Annotated[str, typer.Argument(help="A file, a directory, or dwd://BUCKET/PREFIX.")],
     target: Annotated[str, typer.Argument(help="Where its contents go, written the same way.")],
     recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Copy all that lies below the source.")] = False,
     parallel: Annotated[int, typer.Option(min=1, max=64, help="Batches or large files under way at once.")] = 4,
     rate: Annotated[str, typer.Option(help="Between buckets, copy at most so many bytes a second.")] = "",
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Copy files and objects. What has the same checksum is left, so a second run goes on where the first ended.
 
@@ -65,12 +62,12 @@ def cp(
             raise InvalidArgument("dwctl.cp_recursive", "between buckets, prefixes are copied", hint="say -r")
         arguments = {"from": "/".join(there), "to": "/".join(here)} | ({"rate": rate} if rate else {})
         with admin(context) as client:
-            run_job(client, "bucket.copy", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+            run_job(client, sink, "bucket.copy", arguments, flags)
         return
     place = there or here
     if place is None:
         raise InvalidArgument("dwctl.cp_no_bucket", "neither side is a bucket", hint=f"write one as {SCHEME}BUCKET")
-    if rate or not wait:
+    if rate or not flags.wait:
         raise InvalidArgument(
             "dwctl.cp_no_job",
             "--rate and --no-wait are for copies between buckets: only those run in the cluster",
@@ -84,11 +81,11 @@ def cp(
         key=place[1],
         upward=upward,
         recursive=recursive,
-        dry_run=dry_run,
+        dry_run=flags.dry_run,
         into_directory=target.endswith("/") or local.is_dir(),
     )
     with admin(context) as client:
-        _copy(client, spec, parallel, output(as_json))
+        _copy(client, spec, parallel, sink)
 
 
 def _place(text: str, *, recursive: bool) -> tuple[str, str] | None:
@@ -107,7 +104,7 @@ def _place(text: str, *, recursive: bool) -> tuple[str, str] | None:
     return bucket, key + "/" if recursive and key and not key.endswith("/") else key
 
 
-def _copy(client: AdminClient, spec: CopySpec, parallel: int, sink: Output) -> None:
+def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
     from dwctl.copying.nodes import Nodes
     from dwctl.copying.progress import CopyProgress
     from dwctl.copying.run import run
@@ -138,8 +135,8 @@ def _upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
 
     if not (spec.local.is_dir() if spec.recursive else spec.local.is_file()):
         kind = "directory" if spec.recursive else "file"
-        told = f"{spec.local} is no {kind}" if spec.local.exists() else f"there is no {kind} {spec.local}"
-        raise NotFound("dwctl.no_such_file", told, hint="give a directory with -r, a file without")
+        text = f"{spec.local} is no {kind}" if spec.local.exists() else f"there is no {kind} {spec.local}"
+        raise NotFound("dwctl.no_such_file", text, hint="give a directory with -r, a file without")
     root, key, only = spec.local, spec.key, None
     if not spec.recursive:
         file = spec.local.resolve()
@@ -181,9 +178,9 @@ def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
 
 def _tell(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> None:
     amount = f"{counted(tally.copied, 'file', commas=True)}, {format_bytes(tally.copied_bytes)}"
-    told = [f"would copy {amount}" if spec.dry_run else f"copied {amount} in {format_duration(seconds)}"]
-    told += [f"{tally.same:,} unchanged"] if tally.same else []
-    told += [f"skipped {tally.skipped:,} (symbolic links, special files)"] if tally.skipped else []
+    parts = [f"would copy {amount}" if spec.dry_run else f"copied {amount} in {format_duration(seconds)}"]
+    parts += [f"{tally.same:,} unchanged"] if tally.same else []
+    parts += [f"skipped {tally.skipped:,} (symbolic links, special files)"] if tally.skipped else []
     document = {
         "dry_run": spec.dry_run,
         "copied": tally.copied,
@@ -194,4 +191,4 @@ def _tell(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> 
         "troubles": [{"path": path, "why": why} for path, why in tally.troubles],
         "seconds": round(seconds, 3),
     }
-    sink.value(document, "; ".join(told))
+    sink.value(document, "; ".join(parts))

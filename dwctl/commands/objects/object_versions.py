@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.escaping import visible
@@ -27,20 +27,18 @@ RESTORE_SECONDS = 3_600.0
 
 @app.command(epilog="Example: dwctl object versions photos cat.jpg")
 def versions(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     after: Annotated[str, typer.Option(help="Only versions that are older than this one.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the versions of an object, the newest first."""
-    with admin(context) as client:
-        request = client.browsing_pb.ListObjectVersionsRequest(
-            bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
-        )
-        found = client.ask(client.browsing.ListObjectVersions, request)
+    request = client.browsing_pb.ListObjectVersionsRequest(
+        bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
+    )
+    found = client.ask(client.browsing.ListObjectVersions, request)
     columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1))
-    sink = output(as_json)
     sink.table(table("versions", columns, map(_row, found.versions)), as_document(found))
     if found.next_key:
         sink.note(f"older ones follow: --after {found.next_version}")
@@ -48,41 +46,38 @@ def versions(
 
 @app.command(epilog="Example: dwctl object restore photos cat.jpg 019b7a3c52f10000")
 def restore(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     version: Annotated[str, typer.Argument(help="As `dwctl object versions` names it.")],
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Store a copy of an earlier version as the latest one. That also brings a deleted object back."""
     confirm(f"{NOT_COPIED} Make a copy of version {version} the latest of {bucket}/{visible(key)}?", yes=yes)
-    with admin(context) as client:
-        request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
-        made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
-    output(as_json).value(as_document(made), f"restored {bucket}/{visible(key)} as version {made.version or 'null'}")
+    request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
+    made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
+    sink.value(as_document(made), f"restored {bucket}/{visible(key)} as version {made.version or 'null'}")
     if yes:
-        output(as_json).note(NOT_COPIED)
+        sink.note(NOT_COPIED)
 
 
 @app.command(epilog="Example: dwctl object share photos cat.jpg --for 1d")
 def share(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     lasts: Annotated[str, typer.Option("--for", help="How long the link lasts: 7d at most.")] = "1h",
     version_id: Annotated[str, typer.Option(help="A version, instead of whatever is the latest.")] = "",
     endpoint: Annotated[str, typer.Option(help="Where the receiver reaches S3, such as a load balancer.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Print a link with which anybody can read an object. It is signed with a key of the bucket's owner."""
     seconds = min(parse_duration(lasts), 2**31)  # the node refuses what is too long, but it has to fit the request
-    with admin(context) as client:
-        request = client.browsing_pb.ShareObjectRequest(
-            bucket=bucket, key=key, version=version_id, seconds=seconds, endpoint=endpoint
-        )
-        link = client.change(client.browsing.ShareObject, request)
-    sink = output(as_json)
+    request = client.browsing_pb.ShareObjectRequest(
+        bucket=bucket, key=key, version=version_id, seconds=seconds, endpoint=endpoint
+    )
+    link = client.change(client.browsing.ShareObject, request)
     sink.value(as_document(link), link.url)
     sink.note(f"it lasts until {when(link.expires_unix_ms)}, or until the key {link.access_key} is disabled")
     if link.link_id:
@@ -91,15 +86,14 @@ def share(
 
 @app.command(epilog="Example: dwctl object unshare 5f0c9a7d3e1b2c4d6e8f0a1b")
 def unshare(
+    client: Client,
+    sink: Output,
     link_id: Annotated[str, typer.Argument(help="The id that `object share` printed, and that its event has.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """End one shared link. The key that signed it goes on working."""
-    with admin(context) as client:
-        found = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
+    found = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
     others = f"; run this in {', '.join(found.other_regions)} too" if found.other_regions else ""
-    output(as_json).value(as_document(found), f"this cluster refuses any link with that id{others}")
+    sink.value(as_document(found), f"this cluster refuses any link with that id{others}")
 
 
 def _row(one: pb.ObjectVersion) -> tuple[str, ...]:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
+from dwctl.output import Output, confirm
 from dwctl.remote_keys import find_keys
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, NotFound
@@ -37,6 +37,8 @@ AuthorityOption = Annotated[
 
 @app.command(epilog="Example: dwctl remote add minio --endpoint https://minio.example.com:9000 --profile minio")
 def add(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     endpoint: EndpointOption = "",
     region: RegionOption = "",
@@ -53,8 +55,6 @@ def add(
     node_profile: Annotated[
         str, typer.Option(help="Store no keys: each node has them in this profile of its AWS files.")
     ] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Know another S3 server, or give one that is known new keys. They are kept sealed, and never shown again.
 
@@ -64,21 +64,20 @@ def add(
     if of_nodes and (profile or access_key or secret_file or (node_environment and node_profile)):
         raise InvalidArgument("remote.keys", "keys come from one place: this machine, or the nodes")
     keys = None if of_nodes else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
-    with admin(context) as client:
-        request = client.remotes_pb.SetRemoteRequest(
-            name=name,
-            endpoint=endpoint or (keys.endpoint if keys else ""),
-            region=region or (keys.region if keys else ""),
-            virtual_host=virtual_host,
-            authority=read_authority(ca),
-            source="environment" if node_environment else "profile" if node_profile else "stored",
-            profile=node_profile,
-            access_key=keys.access_key if keys else "",
-            secret_key=keys.secret_key if keys else "",
-            session_token=keys.session_token if keys else "",
-        )
-        made = client.change(client.remotes.SetRemote, request)
-    output(as_json).value(
+    request = client.remotes_pb.SetRemoteRequest(
+        name=name,
+        endpoint=endpoint or (keys.endpoint if keys else ""),
+        region=region or (keys.region if keys else ""),
+        virtual_host=virtual_host,
+        authority=read_authority(ca),
+        source="environment" if node_environment else "profile" if node_profile else "stored",
+        profile=node_profile,
+        access_key=keys.access_key if keys else "",
+        secret_key=keys.secret_key if keys else "",
+        session_token=keys.session_token if keys else "",
+    )
+    made = client.change(client.remotes.SetRemote, request)
+    sink.value(
         as_document(made),
         f"remote {made.name}: {made.endpoint or 'AWS'}, region {made.region}, keys {keys_of(made)}\n"
         f"next: dwctl bucket import s3://BUCKET BUCKET --remote {made.name} --dry-run",
@@ -86,10 +85,9 @@ def add(
 
 
 @app.command("list", epilog="Example: dwctl remote list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the other S3 servers that are known, without their keys."""
-    with admin(context) as client:
-        found = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
+    found = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
     columns = (
         "name",
         "endpoint",
@@ -103,16 +101,15 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         (r.name, r.endpoint or "AWS", r.region, keys_of(r), supports_of(r), when(r.changed_unix_ms), r.changed_by)
         for r in found
     )
-    output(as_json).table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in found]})
+    sink.table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in found]})
 
 
 @app.command(epilog="Example: dwctl remote remove minio --yes")
-def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Forget another S3 server and its keys. Refused while a job uses it."""
     confirm(f"Forget remote {name} and its keys?", yes=yes, name=name)
-    with admin(context) as client:
-        _ = client.change(client.remotes.RemoveRemote, client.remotes_pb.RemoveRemoteRequest(name=name))
-    output(as_json).value({"removed": name}, f"removed remote {name}")
+    _ = client.change(client.remotes.RemoveRemote, client.remotes_pb.RemoveRemoteRequest(name=name))
+    sink.value({"removed": name}, f"removed remote {name}")
 
 
 def read_authority(path: Path | None) -> bytes:

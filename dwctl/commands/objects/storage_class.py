@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 
 if TYPE_CHECKING:
@@ -19,36 +20,34 @@ app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl storage-class list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the storage classes, and how objects of each are stored in a bucket as new ones are."""
-    with admin(context) as client:
-        found = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
-    _print(found, as_json=as_json)
+    found = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
+    _print(sink, found)
 
 
 @app.command(
     "set", epilog="Example: dwctl storage-class set GLACIER rs-10-2; dwctl storage-class set GLACIER --remote aws/cold"
 )
 def set_(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="The class, like GLACIER.")],
     profile: Annotated[str, typer.Argument(help="A profile of `dwctl profile list`, or default.")] = "",
     remote: Annotated[
         str, typer.Option(help="REMOTE/BUCKET or REMOTE/BUCKET/PREFIX: keep the class's data there, sealed.")
     ] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Choose how objects of a class are stored from now on. `dwctl bucket set-profile` stores anew what is there."""
     if bool(profile) == bool(remote):
         raise typer.BadParameter("say either a profile, or a place with --remote")
-    with admin(context) as client:
-        wanted = "" if profile == DEFAULT else profile
-        request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
-        found = client.change(client.lifecycle.SetStorageClass, request)
-    _print(found, as_json=as_json)
+    wanted = "" if profile == DEFAULT else profile
+    request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
+    found = client.change(client.lifecycle.SetStorageClass, request)
+    _print(sink, found)
 
 
-def _print(found: lifecycle_pb2.ListStorageClassesReply, *, as_json: bool) -> None:
+def _print(sink: Output, found: lifecycle_pb2.ListStorageClassesReply) -> None:
     columns = (
         "class",
         "profile",
@@ -62,4 +61,4 @@ def _print(found: lifecycle_pb2.ListStorageClassesReply, *, as_json: bool) -> No
         else (c.name, c.profile or DEFAULT, c.stored_as, f"{c.survives}", f"{c.overhead:.2f}")
         for c in found.classes
     )
-    output(as_json).table(table("storage classes", columns, rows), as_document(found))
+    sink.table(table("storage classes", columns, rows), as_document(found))

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, given, run_job
+from dwctl.output import Output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -23,6 +24,9 @@ RateOption = Annotated[str, typer.Option(help="Move at most so many bytes a seco
 
 
 def import_(
+    client: Client,
+    sink: Output,
+    flags: WaitFirstJobFlags,
     source: Annotated[str, typer.Argument(help="What to copy: s3://BUCKET, or s3://BUCKET/PREFIX.")],
     bucket: Annotated[str, typer.Argument(help="The bucket of this cluster that takes it; it must exist.")],
     remote: RemoteOption,
@@ -30,11 +34,6 @@ def import_(
         bool, typer.Option("--replace-all", help="Also replace objects here that are newer than the source's.")
     ] = False,
     rate: RateOption = "",
-    dry_run: DryRunFlag = False,
-    wait: WaitFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Copy a bucket of another S3 server into one of this cluster, and prove that all of it arrived.
 
@@ -43,12 +42,12 @@ def import_(
     there, prefix = parse_url(source)
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
-    arguments = {name: value for name, value in arguments.items() if value}
-    with admin(context) as client:
-        run_job(client, "bucket.import", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+    run_job(client, sink, "bucket.import", given(**arguments), flags)
 
 
 def mirror(
+    client: Client,
+    sink: Output,
     source: Annotated[
         str, typer.Argument(help="The bucket to follow: s3://BUCKET, s3://BUCKET/PREFIX, or one of this cluster.")
     ],
@@ -61,8 +60,6 @@ def mirror(
     rate: RateOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Keep one bucket like another, into this cluster or out of it, until the job is cancelled.
 
@@ -75,15 +72,12 @@ def mirror(
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": source if outward else target}
     arguments |= {"rate": rate, "every": str(parse_duration(every))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
-    arguments = {name: value for name, value in arguments.items() if value}
-    with admin(context) as client:
-        run_job(client, "bucket.mirror", arguments, dry_run=dry_run, yes=yes, wait=False, as_json=as_json)
+    run_job(client, sink, "bucket.mirror", given(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
 
 
-def mirrors(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def mirrors(client: Client, sink: Output) -> None:
     """List the mirrors with how far each is behind its source."""
-    with admin(context) as client:
-        found = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
+    found = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
     columns = (
         "job",
         Column(name="state", is_state=True),
@@ -109,7 +103,7 @@ def mirrors(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for m in found
     )
-    output(as_json).table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in found]})
+    sink.table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in found]})
 
 
 def parse_url(text: str) -> tuple[str, str]:

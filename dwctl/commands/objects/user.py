@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from dwctl.output import confirm
+from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import NotFound
@@ -19,22 +19,20 @@ NameArgument = Annotated[str, typer.Argument(help="The user's name.")]
 
 @app.command(epilog="Example: dwctl user create ann")
 def create(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     administrator: Annotated[bool, typer.Option("--admin", help="May act on every bucket.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Create a user; give it keys with `dwctl key create`."""
-    with admin(context) as client:
-        made = client.change(client.stub.CreateUser, client.pb.CreateUserRequest(name=name, admin=administrator))
-    output(as_json).value(as_document(made), f"created user {made.name}\nnext: dwctl key create {made.name}")
+    made = client.change(client.stub.CreateUser, client.pb.CreateUserRequest(name=name, admin=administrator))
+    sink.value(as_document(made), f"created user {made.name}\nnext: dwctl key create {made.name}")
 
 
 @app.command("list", epilog="Example: dwctl user list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List users and their access keys (never the secrets)."""
-    with admin(context) as client:
-        found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     rows = (
         (
             u.name,
@@ -46,7 +44,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         for u in found
     )
     columns = ("name", Column(name="admin", rank=1), "enabled", Column(name="created", rank=2), "keys")
-    output(as_json).table(table("users", columns, rows), {"users": [as_document(u) for u in found]})
+    sink.table(table("users", columns, rows), {"users": [as_document(u) for u in found]})
 
 
 add_quota(
@@ -58,48 +56,45 @@ add_quota(
 
 
 @app.command(epilog="Example: dwctl user show ann")
-def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a user, the user's access keys (never the secrets) and buckets."""
-    with admin(context) as client:
-        found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
-        user = next((one for one in found if one.name == name), None)
-        if user is None:
-            raise NotFound("user.not_found", f"there is no user {name}", hint="see `dwctl user list`")
-        buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    user = next((one for one in found if one.name == name), None)
+    if user is None:
+        raise NotFound("user.not_found", f"there is no user {name}", hint="see `dwctl user list`")
+    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
     what = "administrator" if user.admin else "user"
-    told = [f"{what} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
-    told += [
+    lines = [f"{what} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
+    lines += [
         f"key       {key.id}  {'enabled' if key.enabled else 'disabled'}  created {when(key.created_unix_ms)}"
         for key in user.keys
     ]
-    told.append(f"buckets   {', '.join(owned) or 'none'}")
-    output(as_json).value({**as_document(user), "buckets": owned}, "\n".join(told))
+    lines.append(f"buckets   {', '.join(owned) or 'none'}")
+    sink.value({**as_document(user), "buckets": owned}, "\n".join(lines))
 
 
-def _set(name: str, *, enabled: bool, context: str | None, as_json: bool) -> None:
-    with admin(context) as client:
-        user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, enabled=enabled))
-    output(as_json).value(as_document(user), f"user {name} is {'enabled' if enabled else 'disabled'}")
+def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
+    user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, enabled=enabled))
+    sink.value(as_document(user), f"user {name} is {'enabled' if enabled else 'disabled'}")
 
 
 @app.command(epilog="Example: dwctl user enable ann")
-def enable(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def enable(client: Client, sink: Output, name: NameArgument) -> None:
     """Let the user in again."""
-    _set(name, enabled=True, context=context, as_json=as_json)
+    _set(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl user disable ann --yes")
-def disable(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Refuse all the user's keys."""
     confirm(f"Refuse user {name} everything from now on?", yes=yes, scripts_pass=True)
-    _set(name, enabled=False, context=context, as_json=as_json)
+    _set(client, sink, name, enabled=False)
 
 
 @app.command(epilog="Example: dwctl user delete ann --yes")
-def delete(name: NameArgument, context: ContextOption = None, yes: YesFlag = False, as_json: JsonFlag = False) -> None:
+def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Delete a user who owns no bucket, and all the user's keys."""
     confirm(f"Delete user {name} and all its keys?", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.stub.DeleteUser, client.pb.DeleteUserRequest(name=name))
-    output(as_json).value({"deleted": name}, f"deleted user {name}")
+    client.change(client.stub.DeleteUser, client.pb.DeleteUserRequest(name=name))
+    sink.value({"deleted": name}, f"deleted user {name}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,13 +11,12 @@ import typer
 from dwctl.commands.raft.raft_status import ask_status
 from dwctl.invocation import current
 from dwctl.output import Output, confirm
-from dwctl.session import ContextOption, GroupArgument, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, GroupArgument, YesFlag, as_document
 from dwctl.tables import table
 from dwctl.views import raft_page
 from dwd.base.errors import Conflict, DeadlineExceeded, OutcomeUnknown, Unavailable
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import consensus_pb2
 
 app = typer.Typer(
@@ -37,145 +37,117 @@ ForceFlag = Annotated[
 ]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChangeFlags:
+    """How a change of members is made and followed."""
+
+    dry_run: DryRunFlag = False
+    force: ForceFlag = False
+    yes: YesFlag = False
+    wait: WaitFlag = True
+
+
 @app.command("list", epilog="Example: dwctl raft member list 0")
-def list_(group: GroupArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output, group: GroupArgument) -> None:
     """List a group's members and what each of them is."""
-    with admin(context) as client:
-        found = ask_status(client, [group])
+    found = ask_status(client, [group])
     (shown,) = found.groups
-    output(as_json).table(raft_page.members(found), as_document(shown))
-    if shown.doing and not as_json:
-        output(as_json).note(f"under way: {shown.doing}")
+    sink.table(raft_page.members(found), as_document(shown))
+    if shown.doing and not sink.as_json:
+        sink.note(f"under way: {shown.doing}")
 
 
 @app.command(epilog="Example: dwctl raft member add 1 n4 --role voter")
 def add(
+    client: Client,
+    sink: Output,
+    flags: ChangeFlags,
     group: GroupArgument,
     node: NodeArgument,
     role: Annotated[str, typer.Option(help="learner, voter or witness.")] = "learner",
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Give a node a replica of the group. It learns first; a voter is promoted once it has caught up."""
-    _change("ADD", group, node, role, dry_run, force, yes, wait, context, as_json)
+    _change(client, sink, flags, "ADD", group, node, role)
 
 
 @app.command(epilog="Example: dwctl raft member promote 1 n4")
-def promote(
-    group: GroupArgument,
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def promote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
     """Make a learner a voter, once it has caught up."""
-    _change("PROMOTE", group, node, "", dry_run, force, yes, wait, context, as_json)
+    _change(client, sink, flags, "PROMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member demote 1 n2")
-def demote(
-    group: GroupArgument,
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def demote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
     """Make a voter a learner: it keeps its copy and no longer counts. A leader hands over first."""
-    _change("DEMOTE", group, node, "", dry_run, force, yes, wait, context, as_json)
+    _change(client, sink, flags, "DEMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member remove 1 n2 --dry-run")
-def remove(
-    group: GroupArgument,
-    node: NodeArgument,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def remove(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
     """Take a node's replica of the group away. A leader hands over first."""
-    _change("REMOVE", group, node, "", dry_run, force, yes, wait, context, as_json)
+    _change(client, sink, flags, "REMOVE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member auto 1 --voters 3+2")
 def auto(
+    client: Client,
+    sink: Output,
+    flags: Annotated[ChangeFlags, "dry_run", "yes", "wait"],
     group: GroupArgument,
     voters: Annotated[
         str, typer.Option(help="5: all voters of a shard hold its data. 3+2: two keep only its log. Default: as it is.")
     ] = "",
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Let the cluster choose the members again, spread over zones."""
-    _change("AUTO", group, "", "", dry_run, False, yes, wait, context, as_json, voters)
+    _change(client, sink, flags, "AUTO", group, voters=voters)
 
 
 def _change(
+    client: Client,
+    sink: Output,
+    flags: ChangeFlags,
     verb: str,
     group: int,
-    node: str,
-    role: str,
-    dry_run: bool,
-    force: bool,
-    yes: bool,
-    wait: bool,
-    context: str | None,
-    as_json: bool,
+    node: str = "",
+    role: str = "",
     voters: str = "",
 ) -> None:
-    sink = output(as_json)
-    with admin(context) as client:
-        pb = client.raft_pb
-        kind = pb.ChangeMembersRequest.Verb.Value(verb)
-        request = pb.ChangeMembersRequest(
-            group=group, verb=kind, node=node, role=role, voters=voters, force=force, dry_run=True
-        )
-        told = dry_run or not yes
-        if told:
-            plan = client.ask(client.raft.ChangeMembers, request)
-            _show(client, plan, sink, dry_run=dry_run)
-            if dry_run:
-                return
-            confirm(f"change the members of group {group}?", yes=yes)
-        request.dry_run = False
-        done = client.change(client.raft.ChangeMembers, request)
-        if wait and done.wanted:  # a group without a leader names none
-            _follow(client, done, sink)
+    pb = client.raft_pb
+    kind = pb.ChangeMembersRequest.Verb.Value(verb)
+    request = pb.ChangeMembersRequest(
+        group=group, verb=kind, node=node, role=role, voters=voters, force=flags.force, dry_run=True
+    )
+    shows_plan = flags.dry_run or not flags.yes
+    if shows_plan:
+        plan = client.ask(client.raft.ChangeMembers, request)
+        _show(client, plan, sink, dry_run=flags.dry_run)
+        if flags.dry_run:
+            return
+        confirm(f"change the members of group {group}?", yes=flags.yes)
+    request.dry_run = False
+    done = client.change(client.raft.ChangeMembers, request)
+    if flags.wait and done.wanted:  # a group without a leader names none
+        _follow(client, done, sink)
     summary = f"group {group}: members are {'as pinned' if done.membership == 'pinned' else 'up to the cluster'}"
-    sink.value(as_document(done), summary + ("" if wait else "; see `dwctl raft status`"))
-    for remark in () if told else done.remarks:
+    sink.value(as_document(done), summary + ("" if flags.wait else "; see `dwctl raft status`"))
+    for remark in () if shows_plan else done.remarks:
         sink.note(remark)
 
 
-def _show(client: AdminClient, plan: consensus_pb2.ChangeMembersReply, sink: Output, *, dry_run: bool) -> None:
+def _show(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Output, *, dry_run: bool) -> None:
     """The members there would be: as the answer of a dry run, else for whoever has to confirm."""
     names = raft_page.names_of(ask_status(client, [plan.group]))
     rows = [(names.get(member.node, member.node), member.role, member.node) for member in plan.wanted]
     if dry_run:
         sink.table(table("members", ("node", "role", "id"), rows), as_document(plan))
     else:
-        told = ", ".join(f"{name} ({role})" for name, role, _ in rows)
-        sink.note(f"group {plan.group} would be {plan.membership}: {told}")
+        text = ", ".join(f"{name} ({role})" for name, role, _ in rows)
+        sink.note(f"group {plan.group} would be {plan.membership}: {text}")
     for remark in plan.remarks:
         sink.note(remark)
 
 
-def _follow(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
+def _follow(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
     """The change is made by now, so neither an interrupt nor a lost node may read as if nothing had happened."""
     see = f"see `dwctl raft status {done.group} --watch`"
     try:
@@ -187,7 +159,7 @@ def _follow(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: O
         raise OutcomeUnknown("raft.members_pending", f"the change goes on unseen: {error.message}", hint=see) from error
 
 
-def _wait(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
+def _wait(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
     """Until the group's leader has brought the members there. Raises OutcomeUnknown; Conflict when somebody changed
     them again.
     """

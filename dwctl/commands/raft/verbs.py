@@ -8,7 +8,8 @@ import typer
 
 from dwctl.commands.raft import raft_member
 from dwctl.commands.raft.raft_status import ask_status, show_status
-from dwctl.session import GROUP_MAX, ContextOption, GroupArgument, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import GROUP_MAX, Client, ContextOption, GroupArgument, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.views.raft_page import names_of
 from dwd.base.errors import DwError
@@ -24,42 +25,41 @@ GroupsArgument = Annotated[
 
 @app.command(epilog="Example: dwctl raft status 1 --watch")
 def status(
+    sink: Output,
     groups: GroupsArgument = None,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show groups with leader, members, progress, log, snapshots on their way, and what is wrong."""
-    show_status(context, groups or [], watch=watch, as_json=as_json)
+    show_status(sink, context, groups or [], watch=watch)
 
 
 @app.command(epilog="Example: dwctl raft transfer 1 --to n3")
 def transfer(
+    client: Client,
+    sink: Output,
     group: GroupArgument,
     to: Annotated[str, typer.Option(help="The voter that is to lead, by name or id; default: the fittest.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Hand a group's leadership to another voter; returns once that one leads."""
-    with admin(context) as client:
-        request = client.raft_pb.TransferLeadershipRequest(group=group, node=to)
-        done = client.change(client.raft.TransferLeadership, request)
-        names = names_of(ask_status(client, [group]))
+    request = client.raft_pb.TransferLeadershipRequest(group=group, node=to)
+    done = client.change(client.raft.TransferLeadership, request)
+    names = names_of(ask_status(client, [group]))
     leader = names.get(done.leader, done.leader)
     if done.leader == done.previous:
-        told = f"group {group} was led by {leader} already"
+        text = f"group {group} was led by {leader} already"
     else:
         previous = names.get(done.previous, done.previous)
-        told = f"group {group} is led by {leader}, was by {previous}; it took {done.seconds * 1000:.0f} ms"
-    output(as_json).value(as_document(done), told)
+        text = f"group {group} is led by {leader}, was by {previous}; it took {done.seconds * 1000:.0f} ms"
+    sink.value(as_document(done), text)
 
 
 @app.command(epilog="Example: dwctl raft compact 0 --node n2")
 def compact(
+    sink: Output,
     group: GroupArgument,
     node: Annotated[str, typer.Option(help="Only on this node, by name or id.")] = "",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Cut a group's log now, as far as its state is durable and its followers have read it."""
     with admin(context) as client:
@@ -84,7 +84,7 @@ def compact(
         )
         for n in done
     )
-    output(as_json).table(table("replicas", columns, rows), {"nodes": [as_document(n) for n in done]})
+    sink.table(table("replicas", columns, rows), {"nodes": [as_document(n) for n in done]})
     failed = [n for n in done if n.error]
     if failed:
         raise DwError(

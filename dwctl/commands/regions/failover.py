@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.cluster import failover_local
-from dwctl.commands.cluster.failover_local import ReasonOption, given
+from dwctl.commands.cluster.failover_local import ReasonOption
 from dwctl.commands.regions.region_health import health
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, admin, as_document, output
+from dwctl.jobs import ForcibleJobFlags, given, run_job
+from dwctl.output import Output
+from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import format_duration
@@ -34,45 +35,32 @@ def add_to(regions: typer.Typer) -> None:
 
 @app.command(epilog="Example: dwctl failover region eu --to us --reason maintenance")
 def region(
+    client: Client,
+    sink: Output,
+    flags: ForcibleJobFlags,
     name: RegionArgument,
     to: ToOption = "",
     unplanned: Annotated[bool, typer.Option("--unplanned", help="It is lost: ask another to fence it.")] = False,
     reason: ReasonOption = "",
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Send the clients of a region to another. It holds writes until that has them all, then opens as a secondary."""
     kind, arguments = "region.fence" if unplanned else "region.failover", given(region=name, to=to, reason=reason)
-    with admin(context) as client:
-        run_job(client, kind, arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    run_job(client, sink, kind, arguments, flags)
 
 
 @app.command(epilog="Example: dwctl failover back eu")
 def back(
-    name: RegionArgument,
-    reason: ReasonOption = "",
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument, reason: ReasonOption = ""
 ) -> None:
     """Give a region its clients back. The region that has them holds writes until all have arrived."""
     arguments = given(region=name, reason=reason)
-    with admin(context) as client:
-        run_job(client, "region.failback", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    run_job(client, sink, "region.failback", arguments, flags)
 
 
 @app.command(epilog="Example: dwctl failover history --json")
-def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def history(client: Client, sink: Output) -> None:
     """List the latest failovers of all kinds: the interruption (RTO), what was at risk (RPO), who and why."""
-    with admin(context) as client:
-        found = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
+    found = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
     columns = (
         *("began", "manner", "from", "to"),
         Column(name="outcome", is_state=True),
@@ -82,76 +70,51 @@ def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="by", rank=3),
         Column(name="reason", rank=1),
     )
-    output(as_json).table(table("failovers", columns, map(_row, found.failovers)), as_document(found))
+    sink.table(table("failovers", columns, map(_row, found.failovers)), as_document(found))
 
 
 @app.command(epilog="Example: dwctl failover auto --after-seconds 120")
 def auto(
+    client: Client,
+    sink: Output,
     after_seconds: Annotated[
         int | None, typer.Option(min=0, max=AFTER_SECONDS_MAX, help="How long a region must be down; 0 turns it off.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or set automatic failover. It needs a majority of the regions, and moves at most one region an hour."""
-    with admin(context) as client:
-        pb = client.failover_pb
-        if after_seconds is None:
-            found = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
-        else:
-            found = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
+    pb = client.failover_pb
+    if after_seconds is None:
+        found = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
+    else:
+        found = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
     state = f"on, after {format_duration(found.after_seconds)} of silence" if found.after_seconds else "off"
-    output(as_json).value(as_document(found), f"automatic failover is {state}")
+    sink.value(as_document(found), f"automatic failover is {state}")
 
 
 def drain(
+    client: Client,
+    sink: Output,
+    flags: ForcibleJobFlags,
     name: RegionArgument,
     to: ToOption = "",
     reason: ReasonOption = "",
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Stop the writes of a region, and deliver all that it has taken. It goes on serving reads."""
     arguments = given(region=name, to=to, reason=reason)
-    with admin(context) as client:
-        run_job(client, "region.drain", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    run_job(client, sink, "region.drain", arguments, flags)
 
 
-def undrain(name: RegionArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def undrain(client: Client, sink: Output, name: RegionArgument) -> None:
     """Let a draining region take writes again. That also calls off a failover which has closed it."""
-    with admin(context) as client:
-        found = client.change(client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name))
+    found = client.change(client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name))
     following = f"\nnext, to give it its clients: dwctl failover back {name}" if found.clients_go_to else ""
-    output(as_json).value(as_document(found), f"region {name} is {found.state}{following}")
+    sink.value(as_document(found), f"region {name} is {found.state}{following}")
 
 
-def remove(
-    name: RegionArgument,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument) -> None:
     """Take a drained region out of the federation, for good. One that is lost needs --force."""
     arguments = given(region=name)
-    with admin(context) as client:
-        run_job(
-            client,
-            "region.remove",
-            arguments,
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            force=force,
-            as_json=as_json,
-            destroys=name,
-        )
+    run_job(client, sink, "region.remove", arguments, flags, destroys=name)
 
 
 def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:

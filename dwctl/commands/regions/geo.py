@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.commands.regions import geo_bucket, geo_conflict
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.live_view import follow, show
-from dwctl.output import confirm, print_line
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import JobFlags, run_job
+from dwctl.live_view import follow, reporting_errors, show
+from dwctl.output import Output, confirm, print_line
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Table, for_terminal
 from dwctl.views import geo_page
-from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument
+from dwd.base.errors import DeadlineExceeded, InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_duration
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import geo_pb2
 
 app = typer.Typer(no_args_is_help=True)
@@ -43,27 +43,23 @@ RegionOption = Annotated[str, typer.Option(help="Only this other region.", show_
 
 @app.command(epilog="Example: dwctl geo status --watch")
 def status(
+    sink: Output,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     check: Annotated[
         bool, typer.Option("--check", help="Exit 1 if a link is cut, paused, far behind or has dead letters.")
     ] = False,
     max_lag: Annotated[float, typer.Option(min=0, help="The seconds of lag that --check accepts.")] = 60,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what each other region lacks of this one, and why it waits."""
-    sink = output(as_json)
     if watch and check:
         raise InvalidArgument("dwctl.usage", "--watch never ends, so it has no exit code", hint="leave one of them out")
     if watch:
         console, answers = sink.console(), follow(lambda: admin(context), _ask_status)
-        if console.is_terminal and not as_json:
+        if console.is_terminal and not sink.as_json:
             show(console, answers, lambda found, _: for_terminal(geo_page.links(found), console.width))
-        for answer in answers:
-            if isinstance(answer, DwError):
-                sink.error(answer)
-            else:
-                sink.table(geo_page.links(answer), as_document(answer))
+        for answer in reporting_errors(sink, answers):
+            sink.table(geo_page.links(answer), as_document(answer))
         return
     with admin(context) as client:
         found = _ask_status(client)
@@ -74,40 +70,34 @@ def status(
 
 @app.command(epilog="Example: dwctl geo lag photos 2026/cat.jpg")
 def lag(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument = "",
     key: KeyArgument = "",
     by_shard: Annotated[bool, typer.Option("--by-shard", help="Show each shard of a bucket by itself.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show which buckets are behind in other regions, or which regions have the versions of one key."""
-    with admin(context) as client:
-        if key:
-            changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
-            _print_some(geo_page.changes("other region holds the bucket", changes.changes), changes, as_json=as_json)
-        else:
-            found = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
-            _print_some(geo_page.backlogs(found), found, as_json=as_json)
+    if key:
+        changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
+        _print_some(sink, geo_page.changes("other region holds the bucket", changes.changes), changes)
+    else:
+        found = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
+        _print_some(sink, geo_page.backlogs(found), found)
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
 def list_(
-    bucket: BucketArgument = "",
-    key: KeyArgument = "",
-    region: RegionOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, bucket: BucketArgument = "", key: KeyArgument = "", region: RegionOption = ""
 ) -> None:
     """List the refused changes with their reasons. They are tried again every ten minutes, and never dropped."""
-    with admin(context) as client:
-        found = client.ask(
-            client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
-        )
-    _print_some(geo_page.changes("dead letters", found.changes), found, as_json=as_json)
+    found = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
+    _print_some(sink, geo_page.changes("dead letters", found.changes), found)
 
 
 @dead_letters.command(epilog="Example: dwctl geo dead-letters retry photos")
 def retry(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument = "",
     key: KeyArgument = "",
     region: RegionOption = "",
@@ -115,50 +105,43 @@ def retry(
         bool, typer.Option("--force", help="Also send what may have been deleted there. Quotas and locks still hold.")
     ] = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Send refused changes again now."""
     if force:
         confirm("Objects that other regions deleted long ago may come back. Force them in?", yes=yes)
-    with admin(context) as client:
-        which = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
-        done = client.change(
-            client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=which, force=force)
-        )
-    output(as_json).value(as_document(done), f"dead letters being sent again: {done.retried}\nnext: dwctl geo status")
+    which = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
+    done = client.change(client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=which, force=force))
+    sink.value(as_document(done), f"dead letters being sent again: {done.retried}\nnext: dwctl geo status")
 
 
 @app.command(epilog="Example: dwctl geo verify photos --region us")
-def verify(
-    bucket: BucketArgument = "", region: RegionOption = "", context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "", context: ContextOption = None) -> None:
     """Prove by Merkle roots that the regions hold the same versions; else name those that differ, and exit 1."""
     with admin(context) as client:
         found = _compare(client, bucket, region, mend=False)
     if bucket and not found.comparisons:
         raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
-    _print_comparisons(found, as_json=as_json)
+    _print_comparisons(sink, found)
     verdicts = {geo_page.verdict(one) for one in found.comparisons} - {"equal"}
     if verdicts == {"under way"}:
-        output(as_json).note("nothing is lost: changes are merely under way; `dwctl geo sync --wait` waits for them")
+        sink.note("nothing is lost: changes are merely under way; `dwctl geo sync --wait` waits for them")
     if any(one.missing for one in found.comparisons):
-        output(as_json).note("`dwctl geo sync --wait` has what is missing sent again")
+        sink.note("`dwctl geo sync --wait` has what is missing sent again")
     if verdicts:
         raise typer.Exit(Exit.FAILED)
 
 
 @app.command(epilog="Example: dwctl geo sync --wait")
 def sync(
+    sink: Output,
     bucket: BucketArgument = "",
     region: RegionOption = "",
     wait: Annotated[bool, typer.Option("--wait", help="Return when all that was written before has arrived.")] = False,
     timeout: Annotated[str, typer.Option(metavar="TIME", help="When --wait gives up, like 30s or 10m.")] = "1h",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Compare with the other regions now, and send again what either side has lost. Exit 1 where that is not enough."""
-    sink, began = output(as_json), time.monotonic()
+    began = time.monotonic()
     seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
         first = found = _compare(client, bucket, region, mend=True)
@@ -174,52 +157,48 @@ def sync(
                 sink.note(f"waiting for {awaited}")
             time.sleep(pause)
             found = _compare(client, bucket, region, mend=True)
-    _print_comparisons(found, as_json=as_json)
+    _print_comparisons(sink, found)
     if any(one.trouble or one.refused or one.damaged for one in found.comparisons):
         raise typer.Exit(Exit.FAILED)
 
 
 @app.command("drop-copies", epilog="Example: dwctl geo drop-copies photos --dry-run")
 def drop_copies(
+    client: Client,
+    sink: Output,
+    flags: JobFlags,
     bucket: Annotated[str, typer.Argument(help="A bucket that this region was taken out of.")],
     force: Annotated[bool, typer.Option("--force", help="Also drop copies that no holder has or remembers.")] = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Compare this region's copies of a bucket with its holders, and drop them. That also starts by itself."""
-    with admin(context) as client:
-        arguments = {"bucket": bucket}
-        run_job(client, "bucket.leave", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    arguments = {"bucket": bucket}
+    run_job(client, sink, "bucket.leave", arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl geo bandwidth us 'Mon-Fri 08:00-18:00 50MB/s' 200MB/s")
 def bandwidth(
+    client: Client,
+    sink: Output,
     region: Annotated[str, typer.Argument(help="The destination.", show_default=False)] = "",
     rules: Annotated[
         list[str] | None, typer.Argument(help="Days, hours in UTC and a rate, or a rate alone; or unlimited.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or replace the limits on the bytes that this region sends. The first rule that applies holds."""
-    with admin(context) as client:
-        if rules:
-            schedule = "" if rules == ["unlimited"] else "; ".join(rules)
-            request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
-            found = client.change(client.geo.SetBandwidth, request)
-        else:
-            found = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
-    output(as_json).table(geo_page.limits(found), as_document(found))
+    if rules:
+        schedule = "" if rules == ["unlimited"] else "; ".join(rules)
+        request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
+        found = client.change(client.geo.SetBandwidth, request)
+    else:
+        found = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
+    sink.table(geo_page.limits(found), as_document(found))
 
 
-def _ask_status(client: AdminClient) -> geo_pb2.GeoStatusReply:
+def _ask_status(client: Client) -> geo_pb2.GeoStatusReply:
     return client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest())
 
 
-def _compare(client: AdminClient, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
+def _compare(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
     """Returns all slices as one reply, with one comparison for each bucket and region."""
     call, method = (client.change, client.geo.SyncRegions) if mend else (client.ask, client.geo.VerifyRegions)
     request = client.geo_pb.CompareRegionsRequest(bucket=bucket, region=region)
@@ -258,12 +237,12 @@ def _awaited(found: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
     return ""
 
 
-def _print_comparisons(found: geo_pb2.CompareRegionsReply, *, as_json: bool) -> None:
-    sink, equal = output(as_json), all(one.equal for one in found.comparisons)
+def _print_comparisons(sink: Output, found: geo_pb2.CompareRegionsReply) -> None:
+    equal = all(one.equal for one in found.comparisons)
     document = {"equal": equal, "comparisons": [as_document(one) for one in found.comparisons]}
     sink.table(geo_page.comparisons(found.comparisons), document)
     differences = [change for one in found.comparisons for change in one.differences]
-    if differences and not as_json:
+    if differences and not sink.as_json:
         print_line("")
         sink.table(geo_page.changes("differences", sorted(differences, key=lambda one: (one.bucket, one.key))), {})
     if any(one.by_rules for one in found.comparisons):
@@ -272,7 +251,7 @@ def _print_comparisons(found: geo_pb2.CompareRegionsReply, *, as_json: bool) -> 
         sink.note("for what is refused, see `dwctl geo dead-letters list` in the region that sends it")
 
 
-def _print_some(rows: Table, found: geo_pb2.GeoChanges | geo_pb2.GeoLagReply, *, as_json: bool) -> None:
-    output(as_json).table(rows, as_document(found))
+def _print_some(sink: Output, rows: Table, found: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
+    sink.table(rows, as_document(found))
     if found.more:
-        output(as_json).note("there are more than these")
+        sink.note("there are more than these")

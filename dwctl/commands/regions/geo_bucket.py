@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwd.base.replication import Consistency, RpoGuard, parse_consistency
 
 if TYPE_CHECKING:
@@ -25,6 +25,8 @@ class Survival(StrEnum):
 
 
 def bucket(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket's name.")],
     regions: Annotated[str | None, typer.Option(help="The regions that hold its objects, like eu,us; or all.")] = None,
     consistency: Annotated[str | None, typer.Option(help="eventual, local, quorum or strong.")] = None,
@@ -42,39 +44,35 @@ def bucket(
         list[str] | None, typer.Option(metavar="REGION", help="Let restarted voters go on without this lost one.")
     ] = None,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or change a bucket's regions, consistency, recovery point objective (RPO), read-through and redirects."""
     level = None if consistency is None else parse_consistency(consistency)
     named = [] if regions is None or regions == "all" else [one.strip() for one in regions.split(",")]
-    with admin(context) as client:
-        pb, service = client.bucket_regions_pb, client.bucket_regions
-        info = client.ask(service.GetBucketRegions, pb.GetBucketRegionsRequest(bucket=name))
-        before = set(info.regions)
-        if named and (left := ", ".join(sorted(before - set(named)))):
-            confirm(f"Stop serving {name} in {left}? Copies that are there stay on the devices.", yes=yes)
-        if regions is not None and info.rules:
-            confirm(f"End the replication rules of {name}? These regions then get all of it.", yes=yes)
-        if lost := ", ".join(relearn_without or ()):
-            confirm(f"Go on without {lost}? If a voter has old disks, acknowledged writes can be undone.", yes=yes)
-        if lost or any(one is not None for one in (regions, level, survive, rpo, rpo_guard, read_through, redirect)):
-            request = pb.SetBucketRegionsRequest(
-                bucket=name,
-                regions=named,
-                everywhere=regions == "all",
-                consistency=level,
-                survive_region=survive is not None,
-                rpo_seconds=rpo,
-                rpo_guard=rpo_guard,
-                read_through=read_through,
-                redirect=redirect,
-                with_stale_copies=with_stale_copies,
-                relearn_without=relearn_without,
-            )
-            info = client.change(service.SetBucketRegions, request)
-    sink = output(as_json)
-    sink.value(as_document(info), _told(info))
+    pb, service = client.bucket_regions_pb, client.bucket_regions
+    info = client.ask(service.GetBucketRegions, pb.GetBucketRegionsRequest(bucket=name))
+    before = set(info.regions)
+    if named and (left := ", ".join(sorted(before - set(named)))):
+        confirm(f"Stop serving {name} in {left}? Copies that are there stay on the devices.", yes=yes)
+    if regions is not None and info.rules:
+        confirm(f"End the replication rules of {name}? These regions then get all of it.", yes=yes)
+    if lost := ", ".join(relearn_without or ()):
+        confirm(f"Go on without {lost}? If a voter has old disks, acknowledged writes can be undone.", yes=yes)
+    if lost or any(one is not None for one in (regions, level, survive, rpo, rpo_guard, read_through, redirect)):
+        request = pb.SetBucketRegionsRequest(
+            bucket=name,
+            regions=named,
+            everywhere=regions == "all",
+            consistency=level,
+            survive_region=survive is not None,
+            rpo_seconds=rpo,
+            rpo_guard=rpo_guard,
+            read_through=read_through,
+            redirect=redirect,
+            with_stale_copies=with_stale_copies,
+            relearn_without=relearn_without,
+        )
+        info = client.change(service.SetBucketRegions, request)
+    sink.value(as_document(info), _description(info))
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
     if info.consistency == Consistency.QUORUM and info.quorum == len(info.regions) > 1:
@@ -82,16 +80,16 @@ def bucket(
 
 
 def consistency(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket's name.")],
     level: Annotated[str | None, typer.Argument(help=f"One of {', '.join(Consistency)}.")] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or change the consistency level of a bucket, as `geo bucket --consistency` does."""
-    bucket(name, consistency=level, context=context, as_json=as_json)
+    bucket(client, sink, name, consistency=level)
 
 
-def _told(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
+def _description(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
     quorum = f" ({info.quorum} of {len(info.regions)} regions)" if info.consistency == Consistency.QUORUM else ""
     growing = info.everywhere and not info.HasField("strong")
     lines = {

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.conflict_keys import original_key
@@ -22,7 +22,6 @@ from dwd.base.replication import Strategy
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import conflicts_pb2 as pb
 
 app = typer.Typer(name="conflict", help="Writes that lost against another region's.", no_args_is_help=True)
@@ -67,25 +66,23 @@ _MEANINGS: dict[str, str] = {
 
 @app.command("list", epilog="Example: dwctl geo conflict list photos --prefix 2026/ --region us")
 def list_(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket; without one, all are counted.")] = "",
     prefix: PrefixOption = "",
     region: RegionOption = "",
     limit: LimitOption = 1_000,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the open conflicts of a bucket, or the buckets that have some."""
     if not bucket and (prefix or region):
         raise InvalidArgument("dwctl.conflict_filter", "--prefix and --region need a bucket", hint="name one")
-    sink = output(as_json)
-    with admin(context) as client:
-        if not bucket:
-            counts = client.ask(client.conflicts.CountConflicts, client.conflicts_pb.CountConflictsRequest())
-            heads = ("bucket", Column(name="open", is_number=True), Column(name="size", is_number=True), "strategy")
-            counted = ((b.bucket, str(b.open), format_bytes(b.bytes), b.strategy) for b in counts.buckets)
-            sink.table(table("conflicts", heads, counted), as_document(counts))
-            return
-        found = list(islice(_matching(client, bucket, prefix, region), limit + 1))
+    if not bucket:
+        counts = client.ask(client.conflicts.CountConflicts, client.conflicts_pb.CountConflictsRequest())
+        heads = ("bucket", Column(name="open", is_number=True), Column(name="size", is_number=True), "strategy")
+        counted = ((b.bucket, str(b.open), format_bytes(b.bytes), b.strategy) for b in counts.buckets)
+        sink.table(table("conflicts", heads, counted), as_document(counts))
+        return
+    found = list(islice(_matching(client, bucket, prefix, region), limit + 1))
     columns = ("key", "id", Column(name="current", rank=2), Column(name="loser", rank=1), "outlook")
     rows = ((c.key, c.id, _in_a_cell(c.current), _in_a_cell(c.loser), _outlook(c)) for c in found[:limit])
     document = {"conflicts": [as_document(one) for one in found[:limit]], "more": len(found) > limit}
@@ -95,16 +92,9 @@ def list_(
 
 
 @app.command(epilog="Example: dwctl geo conflict show photos 2026/index.json")
-def show(
-    bucket: BucketArgument,
-    key: KeyArgument,
-    id_: IdOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument, id_: IdOption = "") -> None:
     """Show both sides of a conflict, and how their metadata and first bytes differ."""
-    with admin(context) as client:
-        found = _one(client, bucket, key, id_)
+    found = _one(client, bucket, key, id_)
     lines = [f"conflict {found.id} of {bucket}/{key}: {_outlook(found)}"]
     sides = (("-", "current", found.current), ("+", "loser", found.loser))
     for sign, name, side in sides:
@@ -115,7 +105,6 @@ def show(
         lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
     compared = difflib.ndiff(_preview(found.current), _preview(found.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
-    sink = output(as_json)
     sink.value(as_document(found), "\n".join(map(visible, lines)))
     which = f"{bucket} {shell_word(key)} --id {found.id} --seen {found.seen}"
     sink.note(f"next: dwctl geo conflict resolve {which} --keep SIDE, which is current, loser, both or merged")
@@ -123,24 +112,23 @@ def show(
 
 @app.command(epilog="Example: dwctl geo conflict get photos 2026/index.json lost.json --side loser")
 def get(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
     file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
     side: Annotated[Side, typer.Option(help="Which side to fetch.")] = Side.LOSER,
     id_: IdOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Fetch the bytes of one side of a conflict."""
-    with admin(context) as client:
-        request = client.conflicts_pb.GetConflictSideRequest(
-            bucket=bucket, key=key, id=id_, current=side is Side.CURRENT
-        )
-        download(client.stream(client.conflicts.GetConflictSide, request), bucket, key, file, output(as_json))
+    request = client.conflicts_pb.GetConflictSideRequest(bucket=bucket, key=key, id=id_, current=side is Side.CURRENT)
+    download(client.stream(client.conflicts.GetConflictSide, request), bucket, key, file, sink)
 
 
 @app.command(epilog="Example: dwctl geo conflict resolve photos --all --region us --keep both --dry-run")
 def resolve(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     keep: Annotated[Choice, typer.Option(help="What stays. With both, the loser gets a key of its own.")],
     key: Annotated[str, typer.Argument(help="The object's key; or say --all.")] = "",
@@ -154,33 +142,30 @@ def resolve(
     hook: HookOption = "",
     dry_run: DryRunOption = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Close conflicts in all regions. One whose object changes meanwhile stays open."""
     if all_ == bool(key) or any((id_, seen) if all_ else (prefix, region)):
         hint = "--id and --seen go with a key; --prefix and --region go with --all"
         raise InvalidArgument("dwctl.conflict_filter", "name either one key or --all", hint=hint)
-    with admin(context) as client:
-        found = (
-            list(islice(_matching(client, bucket, prefix, region), limit + 1))
-            if all_
-            else [_one(client, bucket, key, id_)]
+    found = (
+        list(islice(_matching(client, bucket, prefix, region), limit + 1)) if all_ else [_one(client, bucket, key, id_)]
+    )
+    found, more = found[:limit], len(found) > limit
+    if found and not dry_run:
+        confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts of {bucket}?", yes=yes)
+    requests = [
+        client.conflicts_pb.ResolveConflictRequest(
+            bucket=bucket, key=one.key, id=one.id, seen=seen or one.seen, keep=keep.value, suffix=suffix, hook=hook
         )
-        found, more = found[:limit], len(found) > limit
-        if found and not dry_run:
-            confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts of {bucket}?", yes=yes)
-        wishes = [
-            client.conflicts_pb.ResolveConflictRequest(
-                bucket=bucket, key=one.key, id=one.id, seen=seen or one.seen, keep=keep.value, suffix=suffix, hook=hook
-            )
-            for one in found
-        ]
-        _carry_out(client, wishes, bulk=all_, more=more, dry_run=dry_run, as_json=as_json)
+        for one in found
+    ]
+    _carry_out(client, sink, requests, bulk=all_, more=more, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict replay photos 2026/index.json --prefix 2026/ --dry-run")
 def replay(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     key: Annotated[str, typer.Argument(help="The key whose latest decision is repeated, as `log` lists it.")],
     id_: Annotated[str, typer.Option("--id", help="An earlier decision about that key.")] = "",
@@ -189,46 +174,44 @@ def replay(
     hook: HookOption = "",
     dry_run: DryRunOption = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Repeat a decision on the open conflicts between the same two regions.
 
     Where one region's side was kept, that region's side is kept again, be it the current one or the loser. Keys that
     were written or deleted after their conflict are left alone.
     """
-    with admin(context) as client:
-        model = _decision(client, bucket, key, id_)
-        regions = {model.loser_region, model.current_region}
-        untouched = (one for one in _matching(client, bucket, prefix, "") if not one.overtaken)
-        found = list(islice((one for one in untouched if {one.loser.region, one.current.region} == regions), limit + 1))
-        favoured = {"current": model.current_region, "loser": model.loser_region}.get(model.kept)
-        suffix = "" if original_key(model.new_key) else model.new_key.removeprefix(key)
-        wishes = [
-            client.conflicts_pb.ResolveConflictRequest(
-                bucket=bucket, key=one.key, id=one.id, seen=one.seen, keep=_like(model, one), suffix=suffix, hook=hook
-            )
-            for one in found[:limit]
-        ]
-        if wishes and not dry_run:
-            what = f"Keep only the side of region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
-            confirm(f"{what} in all regions, for {len(wishes)} of the conflicts of {bucket}?", yes=yes)
-        _carry_out(client, wishes, bulk=True, more=len(found) > limit, dry_run=dry_run, as_json=as_json)
+    model = _decision(client, bucket, key, id_)
+    regions = {model.loser_region, model.current_region}
+    untouched = (one for one in _matching(client, bucket, prefix, "") if not one.overtaken)
+    found = list(islice((one for one in untouched if {one.loser.region, one.current.region} == regions), limit + 1))
+    favoured = {"current": model.current_region, "loser": model.loser_region}.get(model.kept)
+    suffix = "" if original_key(model.new_key) else model.new_key.removeprefix(key)
+    requests = [
+        client.conflicts_pb.ResolveConflictRequest(
+            bucket=bucket, key=one.key, id=one.id, seen=one.seen, keep=_like(model, one), suffix=suffix, hook=hook
+        )
+        for one in found[:limit]
+    ]
+    if requests and not dry_run:
+        what = f"Keep only the side of region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
+        confirm(f"{what} in all regions, for {len(requests)} of the conflicts of {bucket}?", yes=yes)
+    _carry_out(client, sink, requests, bulk=True, more=len(found) > limit, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict log photos")
-def log(bucket: BucketArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def log(client: Client, sink: Output, bucket: BucketArgument) -> None:
     """List the latest decisions that were made in this region, and who made them."""
-    with admin(context) as client:
-        request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
-        found = client.ask(client.conflicts.ListConflictDecisions, request)
+    request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
+    found = client.ask(client.conflicts.ListConflictDecisions, request)
     rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _kept(d)) for d in found.decisions)
     columns = ("when", "who", "key", Column(name="id", rank=1), "decision")
-    output(as_json).table(table("decisions", columns, rows), as_document(found))
+    sink.table(table("decisions", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl geo conflict strategy carts merge --hook shop/merge-carts")
 def strategy(
+    client: Client,
+    sink: Output,
     bucket: BucketArgument,
     name: Annotated[
         Strategy | None, typer.Argument(metavar="[STRATEGY]", help=f"One of {', '.join(Strategy)}.")
@@ -236,49 +219,40 @@ def strategy(
     hook: Annotated[str, typer.Option(help="For merge: REMOTE or REMOTE/PATH. Add the remote in every region.")] = "",
     keep_days: Annotated[int | None, typer.Option(min=1, max=3_650, help="How long a loser is kept.")] = None,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show or set what becomes of a bucket's conflicts, in all regions. It applies to open ones too."""
-    with admin(context) as client:
-        messages = client.conflicts_pb
-        if name or hook or keep_days:
-            confirm(f"Apply this to all conflicts of {bucket}, the open ones too?", yes=yes)
-            wish = messages.SetConflictStrategyRequest(bucket=bucket, strategy=name, hook=hook, keep_days=keep_days)
-            found = client.change(client.conflicts.SetConflictStrategy, wish)
-        else:
-            found = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
+    messages = client.conflicts_pb
+    if name or hook or keep_days:
+        confirm(f"Apply this to all conflicts of {bucket}, the open ones too?", yes=yes)
+        request = messages.SetConflictStrategyRequest(bucket=bucket, strategy=name, hook=hook, keep_days=keep_days)
+        found = client.change(client.conflicts.SetConflictStrategy, request)
+    else:
+        found = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
     meaning = _MEANINGS.get(found.strategy, "").format(days=found.keep_days, hook=found.hook)
     arbiter = f"region {found.arbiter} carries it out" if found.arbiter else "no region is active to carry it out"
-    output(as_json).value(as_document(found), f"{bucket}: {found.strategy}: {meaning}; {arbiter}")
+    sink.value(as_document(found), f"{bucket}: {found.strategy}: {meaning}; {arbiter}")
     if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
-        output(as_json).note("a loser is kept even if a client deletes it in a region that is cut off or lags")
+        sink.note("a loser is kept even if a client deletes it in a region that is cut off or lags")
     elif name is Strategy.MANUAL:
-        output(as_json).note("losers take space until they are resolved, and count against quotas")
+        sink.note("losers take space until they are resolved, and count against quotas")
 
 
 def _carry_out(
-    client: AdminClient,
-    wishes: list[pb.ResolveConflictRequest],
-    *,
-    bulk: bool,
-    more: bool,
-    dry_run: bool,
-    as_json: bool,
+    client: Client, sink: Output, requests: list[pb.ResolveConflictRequest], *, bulk: bool, more: bool, dry_run: bool
 ) -> None:
     """Resolves one conflict after another, and prints what became of each. In `bulk` it goes on past refusals."""
     results: list[tuple[str, str, str]] = []
-    sink, left = output(as_json), 0
-    for wish in wishes:
-        result = f"would keep {wish.keep}"
+    left = 0
+    for request in requests:
+        result = f"would keep {request.keep}"
         try:
             if not dry_run:
-                result = _kept(client.change(client.conflicts.ResolveConflict, wish))
+                result = _kept(client.change(client.conflicts.ResolveConflict, request))
         except (Busy, Conflict, InvalidArgument, NotFound) as error:
             if not bulk:
                 raise
             result, left = f"refused: {error.message}", left + 1
-        results.append((wish.key, wish.id, result))
+        results.append((request.key, request.id, result))
     columns = ("key", "id", "result")
     document = {"conflicts": [dict(zip(columns, row, strict=True)) for row in results], "refused": left, "more": more}
     sink.table(table("conflicts", columns, results), document)
@@ -291,7 +265,7 @@ def _carry_out(
         raise typer.Exit(1)
 
 
-def _decision(client: AdminClient, bucket: str, key: str, id_: str) -> pb.ConflictOutcome:
+def _decision(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictOutcome:
     request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
     for one in client.ask(client.conflicts.ListConflictDecisions, request).decisions:
         if one.key == key and id_ in {"", one.id}:
@@ -306,12 +280,12 @@ def _like(model: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
     return model.kept if conflict.loser.region == model.loser_region else swapped
 
 
-def _one(client: AdminClient, bucket: str, key: str, id_: str) -> pb.ConflictInfo:
+def _one(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictInfo:
     request = client.conflicts_pb.ShowConflictRequest(bucket=bucket, key=key, id=id_)
     return client.ask(client.conflicts.ShowConflict, request)
 
 
-def _matching(client: AdminClient, bucket: str, prefix: str, region: str) -> Iterator[pb.ConflictInfo]:
+def _matching(client: Client, bucket: str, prefix: str, region: str) -> Iterator[pb.ConflictInfo]:
     after = ""
     while True:
         request = client.conflicts_pb.ListConflictsRequest(bucket=bucket, prefix=prefix, region=region, after=after)

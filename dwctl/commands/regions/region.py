@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.commands.regions import failover
-from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
-from dwctl.output import confirm
+from dwctl.jobs import DryRunFlag, JobFlags, WaitFlag, concluded, follow_job, run_job
+from dwctl.output import Output, confirm
 from dwctl.plans import PLAN_SECONDS
 from dwctl.remote_keys import read_option_secret
-from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, RegionArgument, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, NotFound
@@ -33,71 +34,65 @@ _PRIORITY = typer.Option(min=0, max=PRIORITY_MAX, help="The region with the high
 
 @app.command(epilog="Example: dwctl region init eu --endpoint eu1.example.com:7410 --endpoint eu2.example.com:7410")
 def init(
+    client: Client,
+    sink: Output,
     name: RegionArgument,
     endpoints: EndpointsOption = None,
     priority: Annotated[int, _PRIORITY] = 0,
     untried: UntriedFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make this cluster the first region of a new federation. It keeps that name, and can join no other."""
     confirm(f"Make this cluster region {name} of a new federation, for good?", yes=yes)
-    with admin(context) as client:
-        request = client.regions_pb.InitRegionRequest(
-            name=name, endpoints=endpoints, priority=priority, untried=untried
-        )
-        made = client.change(client.regions.InitRegion, request)
-    output(as_json).value(as_document(made), f"{_in_a_line(made)}\nnext: dwctl region invite NAME")
-    _note_ignored(made, endpoints, as_json=as_json)
+    request = client.regions_pb.InitRegionRequest(name=name, endpoints=endpoints, priority=priority, untried=untried)
+    made = client.change(client.regions.InitRegion, request)
+    sink.value(as_document(made), f"{_in_a_line(made)}\nnext: dwctl region invite NAME")
+    _note_ignored(sink, made, endpoints)
 
 
 @app.command(epilog="Example: dwctl region invite us --minutes 30")
 def invite(
+    client: Client,
+    sink: Output,
     name: RegionArgument,
     witness: Annotated[bool, typer.Option("--witness", help="It votes, and stores nothing.")] = False,
     priority: Annotated[int, _PRIORITY] = 0,
     minutes: Annotated[int, typer.Option(min=1, max=7 * 24 * 60, help="How long the token lasts.")] = 60,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Print the token with which one cluster joins. Whoever has it can get all keys and objects: keep it secret."""
-    with admin(context) as client:
-        request = client.regions_pb.InviteRegionRequest(name=name, witness=witness, priority=priority, minutes=minutes)
-        made = client.change(client.regions.InviteRegion, request)
-    sink = output(as_json)
+    request = client.regions_pb.InviteRegionRequest(name=name, witness=witness, priority=priority, minutes=minutes)
+    made = client.change(client.regions.InviteRegion, request)
     sink.value(as_document(made), made.token)
     sink.note(f"good until {when(made.expires_unix_ms)}; next, at the new cluster: dwctl region join --token-file FILE")
 
 
 @app.command(epilog="Example: dwctl region join --token-file us.token --endpoint us1.example.com:7410")
 def join(
+    sink: Output,
     token_file: Annotated[str, typer.Option(help="A file with the token; - is standard input.")],
     endpoints: EndpointsOption = None,
     untried: UntriedFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make this cluster a region. Users, keys, buckets and objects then travel both ways; users of one name are one."""
     if not token_file:
         raise NotFound("remote.secret_file", "--token-file is empty", hint="name a file, or - for standard input")
     confirm("Share all users, keys, buckets and objects with the federation, for good?", yes=yes)
     with admin(context) as client:
-        sink = output(as_json)
         token = read_option_secret(
             "--token-file", token_file, code="remote.secret_file", code_if_empty="token.malformed"
         )
         request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
         made = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
-        _note_ignored(made, endpoints, as_json=as_json)
+        _note_ignored(sink, made, endpoints)
         if made.job:
             job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=made.job))
             for line in (*job.lines, *job.estimates):
                 sink.note(line)
         if made.job and wait:
-            ended = follow_job(client, made.job, as_json=as_json)
+            ended = follow_job(client, sink, made.job)
             if ended.state != "done":
                 concluded(ended, sink)
             made.seeding = False
@@ -107,60 +102,45 @@ def join(
 
 @app.command(epilog="Example: dwctl region seed --dry-run --context us")
 def seed(
+    client: Client,
+    sink: Output,
+    flags: JobFlags,
     serve_now: Annotated[bool, typer.Option("--serve-now", help="Take clients with whatever has arrived.")] = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Follow the seeding of this new region until it is ready for clients, or start that job again."""
     arguments = {"serve": "now"} if serve_now else {}
-    with admin(context) as client:
-        run_job(
-            client,
-            "region.seed",
-            arguments,
-            dry_run=dry_run,
-            yes=yes or not serve_now,
-            wait=wait,
-            force=serve_now,
-            as_json=as_json,
-        )
+    run_job(client, sink, "region.seed", arguments, replace(flags, yes=flags.yes or not serve_now, force=serve_now))
 
 
 @app.command(epilog="Example: dwctl region secede --context us")
-def secede(yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def secede(client: Client, sink: Output, yes: YesFlag = False) -> None:
     """Let this region, which was removed, serve its copies again as a federation of its own."""
     confirm("Serve again, alone, also to keys that the other regions have revoked since the removal?", yes=yes)
-    with admin(context) as client:
-        made = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
-    output(as_json).value(as_document(made), f"{_in_a_line(made)}\nnext, to see whose keys work here: dwctl user list")
+    made = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
+    sink.value(as_document(made), f"{_in_a_line(made)}\nnext, to see whose keys work here: dwctl user list")
 
 
 @app.command(epilog="Example: dwctl region believe 9f2c41d07be35a68c1d4e0b7a2f96c53")
 def believe(
+    client: Client,
+    sink: Output,
     fingerprint: Annotated[str, typer.Argument(help="As the error federation.unvouched gives it.")],
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Take a witness's word for one change of members, when the regions that could confirm it are lost."""
     if not re.fullmatch(r"[0-9a-f]{32}", fingerprint):
         hint = "copy it from the error federation.unvouched"
         raise InvalidArgument("dwctl.fingerprint", "a fingerprint has 32 hexadecimal digits", hint=hint)
     confirm("A witness that lies gets all keys and objects by this. Believe it?", yes=yes)
-    with admin(context) as client:
-        request = client.regions_pb.BelieveRosterRequest(fingerprint=fingerprint)
-        found = client.change(client.regions.BelieveRoster, request)
-    output(as_json).value(as_document(found), "\n".join(map(_in_a_line, found.regions)))
+    request = client.regions_pb.BelieveRosterRequest(fingerprint=fingerprint)
+    found = client.change(client.regions.BelieveRoster, request)
+    sink.value(as_document(found), "\n".join(map(_in_a_line, found.regions)))
 
 
 @app.command("list", epilog="Example: dwctl region list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the regions, and whether each answers this one."""
-    with admin(context) as client:
-        found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     columns = (
         "region",
         Column(name="state", is_state=True),
@@ -174,14 +154,13 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         (r.name, r.state, _role(r), str(r.priority), str(r.epoch), " ".join(r.endpoints), _answers(r))
         for r in found.regions
     )
-    sink = output(as_json)
     sink.table(table("regions", columns, rows), as_document(found))
     if not found.regions:
         sink.note("this cluster is in no federation; `dwctl region init NAME` founds one")
 
 
 @app.command(epilog="Example: dwctl region show us")
-def show(name: RegionArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(sink: Output, name: RegionArgument, context: ContextOption = None) -> None:
     """Show one region."""
     with admin(context) as client:
         found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions
@@ -199,11 +178,13 @@ def show(name: RegionArgument, context: ContextOption = None, as_json: JsonFlag 
         "answers": _answers(region),
     }
     lines = (f"  {fact:<12} {value}" for fact, value in facts.items())
-    output(as_json).value(as_document(region), "\n".join((_in_a_line(region), *lines)))
+    sink.value(as_document(region), "\n".join((_in_a_line(region), *lines)))
 
 
 @app.command("set", epilog="Example: dwctl region set us --priority 10 --label coast=east")
 def set_(
+    client: Client,
+    sink: Output,
     name: RegionArgument,
     endpoints: EndpointsOption = None,
     priority: Annotated[int | None, _PRIORITY] = None,
@@ -211,36 +192,32 @@ def set_(
         str | None, typer.Option(help="Where clients are redirected to, like https://s3.eu.example.")
     ] = None,
     labels: Annotated[list[str] | None, typer.Option("--label", help="Any text; name all that it is to have.")] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change a region's endpoints, priority, S3 URL or labels. After a move, run it in the region that moved."""
-    with admin(context) as client:
-        request = client.regions_pb.SetRegionRequest(
-            name=name, endpoints=endpoints, priority=priority, labels=labels, s3_url=s3_url
-        )
-        made = client.change(client.regions.SetRegion, request)
-    output(as_json).value(as_document(made), _in_a_line(made))
+    request = client.regions_pb.SetRegionRequest(
+        name=name, endpoints=endpoints, priority=priority, labels=labels, s3_url=s3_url
+    )
+    made = client.change(client.regions.SetRegion, request)
+    sink.value(as_document(made), _in_a_line(made))
 
 
 @app.command(epilog="Example: dwctl region pause us --yes")
-def pause(name: RegionArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def pause(client: Client, sink: Output, name: RegionArgument, yes: YesFlag = False) -> None:
     """Let no objects travel to or from a region. It goes on serving; users, keys and buckets go on travelling."""
     confirm(f"Stop replicating objects to and from region {name}?", yes=yes)
-    _set_paused(name, context, paused=True, as_json=as_json)
+    _set_paused(client, sink, name, paused=True)
 
 
 @app.command(epilog="Example: dwctl region resume us")
-def resume(name: RegionArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def resume(client: Client, sink: Output, name: RegionArgument) -> None:
     """Let objects travel to and from a paused region again."""
-    _set_paused(name, context, paused=False, as_json=as_json)
+    _set_paused(client, sink, name, paused=False)
 
 
 @app.command(epilog="Example: dwctl region accounts")
-def accounts(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def accounts(client: Client, sink: Output) -> None:
     """Tell whether the other regions have the same users, keys and buckets, and which bucket names clash."""
-    with admin(context) as client:
-        found = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
+    found = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
     differing = "some users, keys or buckets are still on their way"
     lines = [
         *(
@@ -249,50 +226,47 @@ def accounts(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         ),
         *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in found.buckets),
     ]
-    output(as_json).value(as_document(found), "\n".join(lines) or "no other region shares accounts with this one")
+    sink.value(as_document(found), "\n".join(lines) or "no other region shares accounts with this one")
 
 
 @app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")
 def merge_bucket(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="A name that `dwctl region accounts` lists.")],
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Merge the buckets that regions made under one name. This region's owner and settings stay."""
-    sink = output(as_json)
-    with admin(context) as client:
-        request = client.regions_pb.MergeBucketRequest
-        plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
-        lines = [
-            f"the objects of {one.owner}'s bucket {bucket} from region {one.made_in} go to {plan.owner}'s bucket here"
-            + (f"; it differs in: {', '.join(one.differences)}" if one.differences else "")
-            for one in plan.merged
-        ]
-        lines.append("this region's policy and lifecycle rules then apply to them; a former owner's notifications end")
-        lines.append("a key that both buckets have written or deleted becomes a conflict, which the later change wins")
-        if dry_run:
-            sink.value(as_document(plan), "\n".join(lines))
-            return
-        for line in lines:
-            sink.note(line)
-        confirm(f"Merge the buckets named {bucket}? That cannot be undone.", yes=yes)
-        made = client.change(client.regions.MergeBucket, request(bucket=bucket))
+    request = client.regions_pb.MergeBucketRequest
+    plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
+    lines = [
+        f"the objects of {one.owner}'s bucket {bucket} from region {one.made_in} go to {plan.owner}'s bucket here"
+        + (f"; it differs in: {', '.join(one.differences)}" if one.differences else "")
+        for one in plan.merged
+    ]
+    lines.append("this region's policy and lifecycle rules then apply to them; a former owner's notifications end")
+    lines.append("a key that both buckets have written or deleted becomes a conflict, which the later change wins")
+    if dry_run:
+        sink.value(as_document(plan), "\n".join(lines))
+        return
+    for line in lines:
+        sink.note(line)
+    confirm(f"Merge the buckets named {bucket}? That cannot be undone.", yes=yes)
+    made = client.change(client.regions.MergeBucket, request(bucket=bucket))
     sink.value(
         as_document(made), f"the buckets named {bucket} are merged; `dwctl geo lag {bucket}` follows their objects"
     )
 
 
-def _set_paused(name: str, context: str | None, *, paused: bool, as_json: bool) -> None:
-    with admin(context) as client:
-        made = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))
-    output(as_json).value(as_document(made), _in_a_line(made))
+def _set_paused(client: Client, sink: Output, name: str, *, paused: bool) -> None:
+    made = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))
+    sink.value(as_document(made), _in_a_line(made))
 
 
-def _note_ignored(region: regions_pb2.RegionInfo, endpoints: list[str] | None, *, as_json: bool) -> None:
+def _note_ignored(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
     if endpoints and set(endpoints) != set(region.endpoints):
-        output(as_json).note(f"it was a region already and keeps its endpoints; see `dwctl region set {region.name}`")
+        sink.note(f"it was a region already and keeps its endpoints; see `dwctl region set {region.name}`")
 
 
 def _in_a_line(region: regions_pb2.RegionInfo) -> str:

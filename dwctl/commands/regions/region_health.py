@@ -6,45 +6,40 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.live_view import follow, show
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.live_view import follow, reporting_errors, show
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, for_terminal, table
-from dwd.base.errors import DwError
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1.failover_pb2 import RegionHealth, ShowRegionHealthReply
 
 
 def health(
+    sink: Output,
     watch: Annotated[bool, typer.Option("--watch", help="Show it anew every second.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the health of each region as all others see it, with the evidence, and the kind of any partition."""
     if not watch:
         with admin(context) as client:
-            _print(_ask(client), as_json=as_json)
+            _print(sink, _ask(client))
         return
-    console, answers = output(as_json).console(), follow(lambda: admin(context), _ask)
-    if console.is_terminal and not as_json:
+    console, answers = sink.console(), follow(lambda: admin(context), _ask)
+    if console.is_terminal and not sink.as_json:
         show(console, answers, lambda found, _height: _page(found, console.width))
-    for answer in answers:
-        if isinstance(answer, DwError):
-            output(as_json).error(answer)
-        else:
-            _print(answer, as_json=as_json)
+    for answer in reporting_errors(sink, answers):
+        _print(sink, answer)
 
 
-def _ask(client: AdminClient) -> ShowRegionHealthReply:
+def _ask(client: Client) -> ShowRegionHealthReply:
     return client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest())
 
 
-def _print(found: ShowRegionHealthReply, *, as_json: bool) -> None:
-    sink = output(as_json)
+def _print(sink: Output, found: ShowRegionHealthReply) -> None:
     sink.table(_table(found), as_document(found))
     for line in _findings(found):
         sink.note(line)

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-import typer
 import yaml
 
 from dwctl.client import AdminClient
@@ -63,7 +62,7 @@ def test_every_verb_has_examples_that_its_own_parser_takes() -> None:
 
 
 def test_plain_values_are_read_as_typer_reads_them() -> None:
-    theirs = typer.main.get_command(command_tree())
+    theirs = tree.declared(command_tree())
     for verb in verbs():
         for words in examples(verb):
             ours, own = tree.find(root(), words), tree.find(theirs, words).command

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from dwctl.jobs import run_job
+from dwctl.jobs import JobOptions, run_job
+from dwctl.output import Output
 from dwd.base.errors import Conflict, DwError, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.pb.admin.v1 import jobs_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran
@@ -33,7 +34,7 @@ def answers(node: Node) -> dict[str, Any]:
 
 
 def start(node: Any, **options: Any) -> Any:
-    return run_job(node, "node.drain", {"node": "n4"}, **options)
+    return run_job(node, Output(), "node.drain", {"node": "n4"}, JobOptions(**options))
 
 
 def test_plan_is_shown_and_nothing_started_when_it_is_a_dry_run(

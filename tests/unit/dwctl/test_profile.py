@@ -152,7 +152,7 @@ def test_set_profile_starts_the_job_with_what_was_said(
 ) -> None:
     started: list[Any] = []
     monkeypatch.setattr(
-        bucket, "run_job", lambda _client, kind, given, **flags: started.append((kind, given, flags["wait"]))
+        bucket, "run_job", lambda _client, _sink, kind, given, flags: started.append((kind, given, flags.wait))
     )
     assert dwctl("bucket", "set-profile", "b", "rs-6-3", *options, "--no-wait").code == 0
     wanted = {"bucket": "b", "profile": "rs-6-3", "convert": "yes", **arguments}

@@ -7,12 +7,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, as_document
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import settings_pb2
 
 NODES_NAMED = 10
@@ -25,18 +24,17 @@ IfVersionOption = Annotated[
 
 
 def change_settings(
-    client: AdminClient,
+    client: Client,
+    sink: Output,
     request: settings_pb2.SettingsChangeRequest,
     *,
     question: str = "",
     dry_run: bool = False,
     yes: bool = False,
-    as_json: bool = False,
 ) -> None:
     """Shows the plan and asks first where there is a `question`, or where the cluster names a danger. What was shown
     is then carried out, or nothing. Raises DwError.
     """
-    sink = output(as_json)
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:
         last = "dry run: nothing was changed" if plan.changes else "nothing to change: that is how it is set"

@@ -8,7 +8,8 @@ import typer
 
 from dwctl.commands.cluster.settings.changes import ReasonOption, change_settings
 from dwctl.jobs import DryRunFlag
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
 from dwd.base.policy import TIERS
 
@@ -18,29 +19,27 @@ app = typer.Typer(name="tier", help="The customer tier, which gives settings the
 
 
 @app.command(epilog="Example: dwctl cluster tier show")
-def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output) -> None:
     """Show the tier, and the values that come from it."""
-    with admin(context) as client:
-        found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
+    found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
     tier = next(one for one in found.settings if one.name == TIER_SETTING)
     given = [one for one in found.settings if one.source == "tier"]
     document = {"tier": tier.value, "settings": [as_document(one) for one in given]}
     rows = [(one.name, one.source, one.value) for one in (tier, *given)]
-    output(as_json).table(table("settings", ("setting", "from", "value"), rows), document)
+    sink.table(table("settings", ("setting", "from", "value"), rows), document)
 
 
 @app.command("set", epilog="Example: dwctl cluster tier set enterprise --dry-run")
 def set_(
+    client: Client,
+    sink: Output,
     tier: Annotated[str, typer.Argument(help=f"One of {', '.join(TIERS)}.")],
     reason: ReasonOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change the tier. It first shows every setting that follows, and how buckets will store new objects."""
-    with admin(context) as client:
-        request = client.settings_pb.SettingsChangeRequest(reason=reason)
-        request.wishes.add(name=TIER_SETTING, value=tier)
-        question = f"Change the tier to {tier}?"
-        change_settings(client, request, question=question, dry_run=dry_run, yes=yes, as_json=as_json)
+    request = client.settings_pb.SettingsChangeRequest(reason=reason)
+    request.wishes.add(name=TIER_SETTING, value=tier)
+    question = f"Change the tier to {tier}?"
+    change_settings(client, sink, request, question=question, dry_run=dry_run, yes=yes)

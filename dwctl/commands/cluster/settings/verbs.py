@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict, dataclass
 from typing import Annotated
 
 import typer
@@ -9,7 +10,8 @@ import typer
 from dwctl.commands.cluster.settings.changes import VERSION_MAX, IfVersionOption, ReasonOption, change_settings, subject
 from dwctl.commands.cluster.settings.explanation import explanation_lines
 from dwctl.jobs import DryRunFlag
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -18,51 +20,45 @@ app = typer.Typer(no_args_is_help=True)
 
 SettingArgument = Annotated[str, typer.Argument(help="The setting, as `dwctl settings list` names it.")]
 OneSettingArgument = Annotated[str, typer.Argument(help="Only this setting.")]
-NodeOption = Annotated[str, typer.Option(help="For this node alone.")]
-BucketOption = Annotated[str, typer.Option(help="For this bucket alone.")]
-RegionOption = Annotated[str, typer.Option(help="For what is sent to this region alone.")]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """What a value holds for. With nothing named, that is the cluster."""
+
+    node: Annotated[str, typer.Option(help="For this node alone.")] = ""
+    bucket: Annotated[str, typer.Option(help="For this bucket alone.")] = ""
+    region: Annotated[str, typer.Option(help="For what is sent to this region alone.")] = ""
 
 
 @app.command("list", epilog="Example: dwctl settings list --changed; dwctl settings list --node n2")
 def list_(
+    client: Client,
+    sink: Output,
     changed: Annotated[bool, typer.Option("--changed", help="Only what is not as it is by default.")] = False,
-    node: NodeOption = "",
-    bucket: BucketOption = "",
-    region: RegionOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    scope: Scope = Scope(),
 ) -> None:
     """List the settings of the cluster: each value, and where it comes from.
 
     What each node's own file says is in `dwctl config show`.
     """
-    with admin(context) as client:
-        request = client.settings_pb.ListClusterSettingsRequest(node=node, bucket=bucket, region=region)
-        found = client.ask(client.settings.ListClusterSettings, request)
+    request = client.settings_pb.ListClusterSettingsRequest(**asdict(scope))
+    found = client.ask(client.settings.ListClusterSettings, request)
     shown = [one for one in found.settings if not (changed and one.source == "default")]
     rows = [(one.name, one.scope or "cluster", one.source, one.value) for one in shown]
     document = {**as_document(found), "settings": [as_document(one) for one in shown]}
-    sink = output(as_json)
     sink.table(table("settings", ("setting", "for", Column(name="from", rank=1), "value"), rows), document)
     sink.note(f"version {found.version}; `dwctl settings explain SETTING` tells more")
 
 
 @app.command(epilog="Example: dwctl settings get scrub.period; dwctl settings get heal.pace --node n2")
-def get(
-    setting: SettingArgument,
-    node: NodeOption = "",
-    bucket: BucketOption = "",
-    region: RegionOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def get(client: Client, sink: Output, setting: SettingArgument, scope: Scope = Scope()) -> None:
     """Print the value that holds, and nothing else."""
     if not setting:
         raise InvalidArgument("settings.unknown", "no setting is named", hint="`dwctl settings list` shows them")
-    with admin(context) as client:
-        request = client.settings_pb.ListClusterSettingsRequest(name=setting, node=node, bucket=bucket, region=region)
-        found = client.ask(client.settings.ListClusterSettings, request)
-    output(as_json).value({**as_document(found.settings[0]), "version": found.version}, found.settings[0].value)
+    request = client.settings_pb.ListClusterSettingsRequest(name=setting, **asdict(scope))
+    found = client.ask(client.settings.ListClusterSettings, request)
+    sink.value({**as_document(found.settings[0]), "version": found.version}, found.settings[0].value)
 
 
 @app.command(
@@ -70,77 +66,62 @@ def get(
     epilog="Example: dwctl settings set scrub.period 14; dwctl settings set heal.pace=20MiB scrub.period=30 --node n2",
 )
 def set_(
+    client: Client,
+    sink: Output,
     values: Annotated[list[str], typer.Argument(help="SETTING VALUE, or any number of SETTING=VALUE.")],
-    node: NodeOption = "",
-    bucket: BucketOption = "",
-    region: RegionOption = "",
+    scope: Scope = Scope(),
     reason: ReasonOption = "",
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change settings, all of them or none, and tell on which nodes they took effect.
 
     It asks first only where a value does something that no rollback takes back.
     """
     pairs = _pairs(values)
-    with admin(context) as client:
-        request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
-        for name, value in pairs:
-            request.wishes.add(name=name, value=value, node=node, bucket=bucket, region=region)
-        change_settings(client, request, dry_run=dry_run, yes=yes, as_json=as_json)
+    request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
+    for name, value in pairs:
+        request.wishes.add(name=name, value=value, **asdict(scope))
+    change_settings(client, sink, request, dry_run=dry_run, yes=yes)
 
 
 @app.command(epilog="Example: dwctl settings unset scrub.period; dwctl settings unset heal.pace --node n2")
 def unset(
+    client: Client,
+    sink: Output,
     settings: Annotated[list[str], typer.Argument(help="One setting or several.")],
-    node: NodeOption = "",
-    bucket: BucketOption = "",
-    region: RegionOption = "",
+    scope: Scope = Scope(),
     reason: ReasonOption = "",
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Remove a value, so that the one beneath holds again: the cluster's, the tier's or the default."""
-    with admin(context) as client:
-        request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
-        for name in settings:
-            request.wishes.add(name=name, node=node, bucket=bucket, region=region)
-        change_settings(client, request, dry_run=dry_run, yes=yes, as_json=as_json)
+    request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
+    for name in settings:
+        request.wishes.add(name=name, **asdict(scope))
+    change_settings(client, sink, request, dry_run=dry_run, yes=yes)
 
 
 @app.command(epilog="Example: dwctl settings explain heal.pace")
-def explain(
-    setting: SettingArgument,
-    node: NodeOption = "",
-    bucket: BucketOption = "",
-    region: RegionOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def explain(client: Client, sink: Output, setting: SettingArgument, scope: Scope = Scope()) -> None:
     """Tell a value, where it comes from, what it affects, since when it holds, and whether every node uses it."""
-    with admin(context) as client:
-        request = client.settings_pb.ExplainSettingRequest(name=setting, node=node, bucket=bucket, region=region)
-        found = client.ask(client.settings.ExplainSetting, request)
-    output(as_json).value(as_document(found), "\n".join(explanation_lines(found)))
+    request = client.settings_pb.ExplainSettingRequest(name=setting, **asdict(scope))
+    found = client.ask(client.settings.ExplainSetting, request)
+    sink.value(as_document(found), "\n".join(explanation_lines(found)))
 
 
 @app.command(epilog="Example: dwctl settings history; dwctl settings history heal.pace")
 def history(
+    client: Client,
+    sink: Output,
     setting: OneSettingArgument = "",
     limit: Annotated[int, typer.Option(min=0, max=1_000, help="So many versions; 0: all that are kept.")] = 20,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the versions of the settings, the newest first: who changed what, and when."""
-    with admin(context) as client:
-        request = client.settings_pb.ListSettingVersionsRequest(name=setting, limit=limit)
-        found = client.ask(client.settings.ListSettingVersions, request)
+    request = client.settings_pb.ListSettingVersionsRequest(name=setting, limit=limit)
+    found = client.ask(client.settings.ListSettingVersions, request)
     columns = (
         Column(name="version", is_number=True),
         Column(name="when", rank=2),
@@ -159,7 +140,6 @@ def history(
         for version in found.versions
         for one in version.changes
     ]
-    sink = output(as_json)
     sink.table(table("changes", columns, rows), as_document(found))
     if found.more:
         sink.note(f"--limit 0 shows earlier ones; a rollback can reach version {found.oldest}")
@@ -167,6 +147,8 @@ def history(
 
 @app.command(epilog="Example: dwctl settings rollback heal.pace; dwctl settings rollback --to 12 --dry-run")
 def rollback(
+    client: Client,
+    sink: Output,
     setting: OneSettingArgument = "",
     to: Annotated[
         int | None, typer.Option(min=0, max=VERSION_MAX, help="Go back to this version; default: undo the last change.")
@@ -175,14 +157,11 @@ def rollback(
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Bring back the values of an earlier version, all at once. That is a new version, which can be undone too."""
-    with admin(context) as client:
-        back = client.settings_pb.SettingsRollback(to=to, name=setting)
-        request = client.settings_pb.SettingsChangeRequest(rollback=back, reason=reason, if_version=if_version)
-        change_settings(client, request, question="Roll back?", dry_run=dry_run, yes=yes, as_json=as_json)
+    back = client.settings_pb.SettingsRollback(to=to, name=setting)
+    request = client.settings_pb.SettingsChangeRequest(rollback=back, reason=reason, if_version=if_version)
+    change_settings(client, sink, request, question="Roll back?", dry_run=dry_run, yes=yes)
 
 
 def _pairs(words: list[str]) -> list[tuple[str, str]]:

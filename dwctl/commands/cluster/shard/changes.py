@@ -2,72 +2,55 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from dwctl.commands.cluster.shard.status import ShardArgument
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, output
+from dwctl.jobs import ForceFirstJobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument, SafetyRefused
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
 
 app = typer.Typer()
 
 
 @app.command(epilog="Example: dwctl shard split 1; dwctl shard split 1 --at photos/2026/ --dry-run")
 def split(
+    client: Client,
+    sink: Output,
+    flags: ForceFirstJobFlags,
     shard: ShardArgument,
     at: Annotated[str, typer.Option(metavar="BUCKET/KEY", help="The first key of the right half.")] = "",
-    force: ForceFlag = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Split a shard in two while it serves: at the median of its load, or of its keys when it has no load."""
     named = _key_hex(at) if at else ""
-    with admin(context) as client:
-        key = named or _load_median(client, shard, force=force, as_json=as_json)
-        arguments = {"shard": str(shard), **({"at": key} if key else {})}
-        run_job(client, "shard.split", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+    key = named or _load_median(client, sink, shard, force=flags.force)
+    arguments = {"shard": str(shard), **({"at": key} if key else {})}
+    run_job(client, sink, "shard.split", arguments, flags)
 
 
 @app.command(epilog="Example: dwctl shard merge 2")
-def merge(
-    shard: ShardArgument,
-    force: ForceFlag = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def merge(sink: Output, flags: ForceFirstJobFlags, shard: ShardArgument, context: ContextOption = None) -> None:
     """Merge a shard with the one that follows it in `dwctl shard list`."""
     with admin(context) as client:
         arguments = {"shard": str(shard)}
-        run_job(client, "shard.merge", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+        run_job(client, sink, "shard.merge", arguments, flags)
 
 
 @app.command(epilog="Example: dwctl shard move 1 --from n1 --to n6; dwctl shard move 1 --from n1")
 def move(
+    sink: Output,
+    flags: ForceFirstJobFlags,
     shard: ShardArgument,
     source: Annotated[str, typer.Option("--from", metavar="NODE", help="The voter that gives up its replica.")],
     target: Annotated[str, typer.Option("--to", metavar="NODE", help="Default: the emptiest node that fits.")] = "",
-    force: ForceFlag = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Move one replica of a shard to another node while the shard serves."""
     with admin(context) as client:
         arguments = {"shard": str(shard), "from": source, **({"to": target} if target else {})}
-        run_job(client, "shard.move", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+        run_job(client, sink, "shard.move", arguments, flags)
 
 
 def _key_hex(at: str) -> str:
@@ -82,11 +65,11 @@ def _key_hex(at: str) -> str:
     return encoded.hex()
 
 
-def _load_median(client: AdminClient, shard: int, *, force: bool, as_json: bool) -> str:
+def _load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
     """Returns the load median in hex, or nothing to use the key median. Raises SafetyRefused for a single hot key."""
     found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if found.spread == "single key" and not force:
         hint = "cache that key, or spread it over several; --force splits at the key median, --at where you say"
         raise SafetyRefused("shard.single_hot_key", found.spread_words, hint=hint)
-    output(as_json).note(found.spread_words + ("" if found.load_median_hex else "; the key median is taken"))
+    sink.note(found.spread_words + ("" if found.load_median_hex else "; the key median is taken"))
     return found.load_median_hex

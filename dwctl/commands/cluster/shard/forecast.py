@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from dwctl.commands.cluster.shard.status import SHARD, AnyShardArgument, rate
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.units import format_duration
@@ -21,11 +22,9 @@ CHECKS_SHOWN = 10
 
 
 @app.command(epilog="Example: dwctl shard forecast; dwctl shard forecast 1")
-def forecast(shard: AnyShardArgument = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> None:
     """Forecast the operations a second of the shards. For one shard, also compare past forecasts with what came."""
-    with admin(context) as client:
-        found = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
-    sink = output(as_json)
+    found = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
     if not found.shards:
         sink.value(as_document(found), f"no forecast yet: the first one comes within {found.window_seconds} s")
         return

@@ -9,7 +9,8 @@ import typer
 
 from dwctl.commands.cluster.settings.changes import change_settings
 from dwctl.jobs import DryRunFlag
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Table, table
 from dwd.base.units import counted, format_duration
 
@@ -22,37 +23,36 @@ MODES = "manual, conservative, moderate, aggressive, predictive, or intelligent,
 
 
 @app.command(epilog="Example: dwctl shard mode explain")
-def explain(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def explain(client: Client, sink: Output) -> None:
     """Say which mode holds and why, its limits and its budget, and the criteria of all modes."""
-    with admin(context) as client:
-        found = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
-    output(as_json).page(_lines(found), [criteria_table(found.criteria)], as_document(found))
+    found = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
+    sink.page(_lines(found), [criteria_table(found.criteria)], as_document(found))
 
 
 @app.command("set", epilog="Example: dwctl shard mode set predictive; dwctl shard mode set aggressive --advise")
 def set_(
+    client: Client,
+    sink: Output,
     mode: Annotated[str, typer.Argument(help=MODES)],
     advise: Annotated[
         bool, typer.Option("--advise", help="Only write decisions into `dwctl shard history`, and start no job.")
     ] = False,
     dry_run: DryRunFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Choose the mode. It holds from the next window on."""
-    _change({"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run, context, as_json)
+    _change(client, sink, {"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode pause")
-def pause(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def pause(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
     """Stop the cluster's own decisions until `resume`. Measuring, and jobs under way, go on."""
-    _change({"shards.paused": "on"}, dry_run, context, as_json)
+    _change(client, sink, {"shards.paused": "on"}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode resume")
-def resume(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def resume(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
     """Let the cluster decide about its shards again."""
-    _change({"shards.paused": None}, dry_run, context, as_json)
+    _change(client, sink, {"shards.paused": None}, dry_run)
 
 
 def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
@@ -70,12 +70,11 @@ def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
     return table("modes", ("mode", "nodes", "splits at", "merges below", "moves", "forecasts"), rows)
 
 
-def _change(values: dict[str, str | None], dry_run: bool, context: str | None, as_json: bool) -> None:
-    with admin(context) as client:
-        request = client.settings_pb.SettingsChangeRequest()
-        for name, value in values.items():
-            request.wishes.add(name=name, value=value)
-        change_settings(client, request, dry_run=dry_run, as_json=as_json)
+def _change(client: Client, sink: Output, values: dict[str, str | None], dry_run: bool) -> None:
+    request = client.settings_pb.SettingsChangeRequest()
+    for name, value in values.items():
+        request.wishes.add(name=name, value=value)
+    change_settings(client, sink, request, dry_run=dry_run)
 
 
 def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.session import GROUP_MAX, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import GROUP_MAX, Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import format_bytes, natural
@@ -25,10 +26,9 @@ SHARD = Column(name="shard", is_number=True)
 
 
 @app.command("list", epilog="Example: dwctl shard list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the shards in the order of their keys, with size and load. At a pressure of 100% a shard is due to split."""
-    with admin(context) as client:
-        found = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
+    found = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
     columns = (
         SHARD,
         "from",
@@ -42,30 +42,27 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="pressure", is_number=True),
         Column(name="job", rank=1),
     )
-    output(as_json).table(table("shards", columns, map(_row, found.shards)), as_document(found))
+    sink.table(table("shards", columns, map(_row, found.shards)), as_document(found))
 
 
 @app.command(epilog="Example: dwctl shard show 1")
-def show(shard: ShardArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, shard: ShardArgument) -> None:
     """Show one shard: its keys, members, size and load, and where a split would halve the load."""
-    with admin(context) as client:
-        found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
-    output(as_json).value(as_document(found), "\n".join(f"{name:<10}{text}" for name, text in _facts(found)))
+    found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
+    sink.value(as_document(found), "\n".join(f"{name:<10}{text}" for name, text in _facts(found)))
 
 
 @app.command(epilog="Example: dwctl shard hot; dwctl shard hot 1 --limit 100")
 def hot(
+    client: Client,
+    sink: Output,
     shard: AnyShardArgument = None,
     limit: Annotated[int, typer.Option(min=1, max=100, help="List so many keys.")] = 10,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the keys that were used most in the last window or two. A true rate may be lower by the error."""
-    with admin(context) as client:
-        found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
+    found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
     columns = (Column(name="key"), SHARD, *(Column(name=n, is_number=True) for n in ("ops/s", "error", "of shard")))
     rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in found.keys)
-    sink = output(as_json)
     sink.table(table("keys were used lately", columns, rows), as_document(found))
     if found.unlisted:
         sink.note(f"no other key had more than {rate(max(found.unlisted, RATE_LEAST))} operations a second")
@@ -75,16 +72,14 @@ def hot(
 
 @app.command(epilog="Example: dwctl shard history; dwctl shard history 1 --limit 100")
 def history(
+    client: Client,
+    sink: Output,
     shard: AnyShardArgument = None,
     limit: Annotated[int, typer.Option(min=1, max=500, help="Show the last so many.")] = 10,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what the cluster decided by itself: what it saw, considered and chose. `dwctl events` has all changes."""
-    with admin(context) as client:
-        request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
-        found = client.ask(client.shards.ListShardDecisions, request)
-    sink = output(as_json)
+    request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
+    found = client.ask(client.shards.ListShardDecisions, request)
     if sink.on_terminal and found.decisions:
         sink.value(as_document(found), "\n\n".join("\n".join(_decision(one)) for one in found.decisions))
         return

@@ -10,7 +10,8 @@ import typer
 from dwctl.commands.features.alerting.channels import NOBODY_IS_TOLD
 from dwctl.commands.features.alerting.outbox import STALE, deliveries_table
 from dwctl.credentials import now_unix_ms
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.escaping import visible
@@ -31,11 +32,9 @@ _WHAT = Column(name="what", folded_chars=30)
 
 
 @app.command("list", epilog="Example: dwctl alert list; dwctl alert list severity=critical")
-def list_(matchers: MatchersArgument = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output, matchers: MatchersArgument = None) -> None:
     """List the alerts that are not resolved, the worst first."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
+    found = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
     sink.table(alerts_table(found.alerts), as_document(found))
     if found.more:
         sink.note("there are more alerts: choose some with a matcher, like rule=NodeDown")
@@ -49,16 +48,14 @@ def list_(matchers: MatchersArgument = None, context: ContextOption = None, as_j
 
 @app.command(epilog="Example: dwctl alert show a17")
 def show(
+    client: Client,
+    sink: Output,
     alert: Annotated[str, typer.Argument(help="An alert like a17, or a rule for its worst open alert.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what an alert means, what helps, and who was told."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
+    found = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
     lines = list(_described(found))
-    if found.deliveries and not as_json:
+    if found.deliveries and not sink.as_json:
         sink.page(lines, [deliveries_table(found.deliveries)], as_document(found))
     else:
         sink.value(as_document(found), "\n".join(lines))
@@ -67,44 +64,35 @@ def show(
 
 
 @app.command(epilog="Example: dwctl alert ack a17 --comment 'disk is ordered'")
-def ack(
-    alerts: AlertsArgument, comment: CommentOption = "", context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def ack(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
     """Say that you work on alerts. That stops their escalation and their reminders."""
-    with admin(context) as client:
-        request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
-        found = client.change(client.alerts.AcknowledgeAlerts, request)
-    output(as_json).table(alerts_table(found.alerts), as_document(found))
+    request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
+    found = client.change(client.alerts.AcknowledgeAlerts, request)
+    sink.table(alerts_table(found.alerts), as_document(found))
 
 
 @app.command(epilog="Example: dwctl alert resolve a17")
-def resolve(
-    alerts: AlertsArgument, comment: CommentOption = "", context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def resolve(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
     """End alerts by hand. Alerts end by themselves when their cause does."""
-    sink = output(as_json)
-    with admin(context) as client:
-        request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
-        found = client.change(client.alerts.ResolveAlerts, request)
+    request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
+    found = client.change(client.alerts.ResolveAlerts, request)
     sink.table(alerts_table(found.alerts), as_document(found))
     sink.note("an alert whose cause remains fires anew; `dwctl alert silence add` keeps it quiet")
 
 
 @app.command(epilog="Example: dwctl alert history --since 7d; dwctl alert history --by-rule")
 def history(
+    client: Client,
+    sink: Output,
     matchers: MatchersArgument = None,
     since: Annotated[str, typer.Option(help="Only alerts resolved since then, like 7d or 2026-03-01.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
     by_rule: Annotated[bool, typer.Option("--by-rule", help="Count the alerts, with MTTA and MTTR by rule.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List resolved alerts, with the mean times to acknowledge (MTTA) and to resolve (MTTR)."""
-    sink = output(as_json)
     since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
-    with admin(context) as client:
-        request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
-        found = client.ask(client.alerts.ListAlertHistory, request)
+    request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
+    found = client.ask(client.alerts.ListAlertHistory, request)
     sink.table(_times_table(found.rules) if by_rule else _history_table(found.alerts), as_document(found))
     if found.all.alerts:
         mtta, mttr = _means(found.all)
@@ -139,7 +127,7 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
     alert, rule = found.alert, found.rule
     yield f"{alert.id or alert.rule}: {visible(alert.summary)} ({alert.severity}, {alert.state})"
     labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
-    told = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
+    text = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
     facts = {
         "seen": alert.explanation,
         "rule": f"{alert.rule}: {rule.condition}" if rule.condition else alert.rule,
@@ -152,7 +140,7 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
         "resolved": _at(alert.resolved_unix_ms, alert.resolved_by),
         "comment": alert.comment,
         "muted by": alert.muted_by,
-        "told": told or ("nobody" if alert.state == "firing" else ""),
+        "told": text or ("nobody" if alert.state == "firing" else ""),
         "escalates": _at(found.next_step_unix_ms),
         "dedup key": alert.dedup_key,
         "grouped with": counted(found.grouped_with, "other alert") if found.grouped_with else "",

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects.remote import AuthorityOption, read_authority
-from dwctl.output import confirm
+from dwctl.output import Output, confirm
 from dwctl.remote_keys import read_option_secret
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -46,6 +46,8 @@ PriorityOption = Annotated[Texts, typer.Option(help="OpsGenie: like warning=P2; 
 
 @app.command(epilog="Example: dwctl alert channels add pager pagerduty --secret-file key.txt --severity critical")
 def add(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     kind: KindArgument,
     secret_file: SecretFileOption = None,
@@ -66,8 +68,6 @@ def add(
     to: Annotated[Texts, typer.Option(help="E-mail: a recipient's address.")] = None,
     user: Annotated[str, typer.Option(help="E-mail: sign in as this user.")] = "",
     replace: Annotated[bool, typer.Option("--replace", help="Replace the channel of this name as a whole.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Add a channel that alerts are sent through. Its key or URL is kept sealed, and never shown again."""
     if secret_file == url_file == STANDARD_INPUT:
@@ -77,51 +77,47 @@ def add(
     secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file", code_if_empty="alert.channel")
     url = read_option_secret("--url-file", url_file, code="alert.secret_file", code_if_empty="alert.channel")
     priorities = dict(one.partition("=")[::2] for one in priority or ())
-    with admin(context) as client:
-        pb = client.alert_channels_pb
-        genie = pb.OpsGenieOptions(teams=team, schedules=schedule, tags=tag, priorities=priorities, heartbeat=heartbeat)
-        email = pb.EmailOptions(sender=sender, recipients=to, user=user)
-        request = pb.AddAlertChannelRequest(
-            name=name,
-            kind=kind,
-            secret=secret,
-            secret_url=url,
-            endpoint=endpoint,
-            eu=eu,
-            severities=_split(severity),
-            matchers=match,
-            reports=reports,
-            networks=_split(allow_network),
-            authority=read_authority(ca),
-            opsgenie=genie if genie.ListFields() else None,
-            email=email if email.ListFields() else None,
-            replace=replace,
-        )
-        made = client.change(client.alert_channels.AddAlertChannel, request)
-    said = f"channel {made.name} sends to {made.endpoint} and takes {_takes(made)}\nnext: dwctl alert test {made.name}"
-    output(as_json).value(as_document(made), said)
+    pb = client.alert_channels_pb
+    opsgenie = pb.OpsGenieOptions(teams=team, schedules=schedule, tags=tag, priorities=priorities, heartbeat=heartbeat)
+    email = pb.EmailOptions(sender=sender, recipients=to, user=user)
+    request = pb.AddAlertChannelRequest(
+        name=name,
+        kind=kind,
+        secret=secret,
+        secret_url=url,
+        endpoint=endpoint,
+        eu=eu,
+        severities=_split(severity),
+        matchers=match,
+        reports=reports,
+        networks=_split(allow_network),
+        authority=read_authority(ca),
+        opsgenie=opsgenie if opsgenie.ListFields() else None,
+        email=email if email.ListFields() else None,
+        replace=replace,
+    )
+    made = client.change(client.alert_channels.AddAlertChannel, request)
+    text = f"channel {made.name} sends to {made.endpoint} and takes {_takes(made)}\nnext: dwctl alert test {made.name}"
+    sink.value(as_document(made), text)
 
 
 @app.command("list", epilog="Example: dwctl alert channels list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the channels, without their secrets."""
-    with admin(context) as client:
-        found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
+    found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
     columns = ("name", "kind", Column(name="endpoint", rank=1), "takes")
     rows = ((one.name, one.kind, one.endpoint, _takes(one)) for one in found.channels)
-    sink = output(as_json)
     sink.table(table("channels", columns, rows), as_document(found))
     if not found.channels:
         sink.note(NOBODY_IS_TOLD)
 
 
 @app.command(epilog="Example: dwctl alert channels show pager")
-def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a channel, without its secrets."""
-    with admin(context) as client:
-        request = client.alert_channels_pb.GetAlertChannelRequest(name=name)
-        found = client.ask(client.alert_channels.GetAlertChannel, request)
-    genie, email = found.opsgenie, found.email
+    request = client.alert_channels_pb.GetAlertChannelRequest(name=name)
+    found = client.ask(client.alert_channels.GetAlertChannel, request)
+    opsgenie, email = found.opsgenie, found.email
     facts = {
         "name": found.name,
         "kind": found.kind,
@@ -129,31 +125,31 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
         "takes": _takes(found),
         "networks": ", ".join(found.networks),
         "authority": "its own" if found.own_authority else "",
-        "teams": ", ".join(genie.teams),
-        "schedules": ", ".join(genie.schedules),
-        "tags": ", ".join(genie.tags),
-        "priorities": ", ".join(map("=".join, sorted(genie.priorities.items()))),
-        "heartbeat": genie.heartbeat,
+        "teams": ", ".join(opsgenie.teams),
+        "schedules": ", ".join(opsgenie.schedules),
+        "tags": ", ".join(opsgenie.tags),
+        "priorities": ", ".join(map("=".join, sorted(opsgenie.priorities.items()))),
+        "heartbeat": opsgenie.heartbeat,
         "from": email.sender,
         "to": ", ".join(email.recipients),
         "user": email.user,
         "changed": f"{when(found.changed_unix_ms)} by {found.changed_by}",
     }
-    output(as_json).value(as_document(found), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
+    sink.value(as_document(found), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
 
 
 @app.command(epilog="Example: dwctl alert channels remove pager --yes")
-def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Remove a channel and its secrets. Incidents that are open at its vendor stay open."""
     confirm(f"Remove channel {name} and its secrets? It is told of no more alerts.", yes=yes, name=name)
-    with admin(context) as client:
-        request = client.alert_channels_pb.RemoveAlertChannelRequest(name=name)
-        client.change(client.alert_channels.RemoveAlertChannel, request)
-    output(as_json).value({"removed": name}, f"removed channel {name}")
-    output(as_json).note("incidents that are open at its vendor stay open: resolve them there")
+    request = client.alert_channels_pb.RemoveAlertChannelRequest(name=name)
+    client.change(client.alert_channels.RemoveAlertChannel, request)
+    sink.value({"removed": name}, f"removed channel {name}")
+    sink.note("incidents that are open at its vendor stay open: resolve them there")
 
 
 def try_out(
+    sink: Output,
     channels: Annotated[Texts, typer.Argument(help="The channels to try.")] = None,
     every: Annotated[bool, typer.Option("--all", help="Try every channel.")] = False,
     severity: Annotated[str, typer.Option(help="The severity of the test: info, warning or critical.")] = "info",
@@ -161,7 +157,6 @@ def try_out(
         bool, typer.Option("--leave-open", help="Do not resolve it, so that it can page somebody.")
     ] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Send a test alert through channels, and resolve it. The exit code is 1 unless all of them took it."""
     if bool(channels) == every:
@@ -172,7 +167,6 @@ def try_out(
         found = client.change(client.alert_channels.TestAlertChannels, request)
     columns = ("channel", Column(name="outcome", is_state=True), Column(name="took", rank=1), "reason")
     rows = ((one.channel, one.outcome, format_duration(one.seconds), one.reason or "-") for one in found.results)
-    sink = output(as_json)
     sink.table(table("channels", columns, rows), as_document(found))
     for one in found.results:
         if one.hint:

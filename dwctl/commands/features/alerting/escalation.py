@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
@@ -20,17 +21,18 @@ PolicyArgument = Annotated[str, typer.Argument(help="The policy. They are tried 
 
 
 @app.command("list", epilog="Example: dwctl alert escalation list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the policies. An alert takes the first one that fits it."""
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
-    output(as_json).table(_table(found.escalations), as_document(found))
+    found = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
+    sink.table(_table(found.escalations), as_document(found))
 
 
 @app.command(
     "set", epilog="Example: dwctl alert escalation set urgent --match severity=critical --step chat --step 15m:pager"
 )
 def set_(
+    client: Client,
+    sink: Output,
     policy: PolicyArgument,
     step: Annotated[
         list[str], typer.Option(help="[AFTER:]CHANNEL[,CHANNEL]: whom to tell unless acknowledged; repeatable.")
@@ -40,25 +42,21 @@ def set_(
     group_by: Annotated[
         list[str] | None, typer.Option(help="An incident for each value of this label; repeatable.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Add or replace a policy. The channel '*' stands for all channels."""
     steps, seconds = [_step(text) for text in step], _seconds(remind)
-    with admin(context) as client:
-        request = client.alerts_pb.EscalationInfo(
-            name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
-        )
-        made = client.change(client.alerts.SetEscalation, request)
-    output(as_json).table(_table([made]), as_document(made))
+    request = client.alerts_pb.EscalationInfo(
+        name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
+    )
+    made = client.change(client.alerts.SetEscalation, request)
+    sink.table(_table([made]), as_document(made))
 
 
 @app.command(epilog="Example: dwctl alert escalation remove urgent")
-def remove(policy: PolicyArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, policy: PolicyArgument) -> None:
     """Remove a policy. Removing `default` brings back the built-in one."""
-    with admin(context) as client:
-        client.change(client.alerts.RemoveEscalation, client.alerts_pb.RemoveEscalationRequest(name=policy))
-    output(as_json).value({"removed": policy}, f"removed the policy {policy}")
+    client.change(client.alerts.RemoveEscalation, client.alerts_pb.RemoveEscalationRequest(name=policy))
+    sink.value({"removed": policy}, f"removed the policy {policy}")
 
 
 def _step(text: str) -> dict[str, Any]:

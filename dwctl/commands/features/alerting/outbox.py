@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.units import counted, first_few
@@ -23,11 +23,9 @@ ChannelOption = Annotated[str, typer.Option(help="Only those of this channel.")]
 
 
 @app.command("list", epilog="Example: dwctl alert outbox list")
-def list_(channel: ChannelOption = "", context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output, channel: ChannelOption = "") -> None:
     """List the messages that wait, and those that were given up."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
+    found = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
     sink.table(deliveries_table(found.deliveries), as_document(found))
     if found.more:
         sink.note("there are more: see --channel")
@@ -38,34 +36,27 @@ def list_(channel: ChannelOption = "", context: ContextOption = None, as_json: J
 
 
 @app.command(epilog="Example: dwctl alert outbox retry --channel pager")
-def retry(
-    deliveries: DeliveriesArgument = None,
-    channel: ChannelOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def retry(client: Client, sink: Output, deliveries: DeliveriesArgument = None, channel: ChannelOption = "") -> None:
     """Try messages again at once, dead letters too."""
-    with admin(context) as client:
-        request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
-        found = client.change(client.alerts.RetryDeliveries, request)
-    output(as_json).value(as_document(found), f"trying {first_few(found.ids)} again" if found.ids else "nothing waits")
+    request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
+    found = client.change(client.alerts.RetryDeliveries, request)
+    sink.value(as_document(found), f"trying {first_few(found.ids)} again" if found.ids else "nothing waits")
 
 
 @app.command(epilog="Example: dwctl alert outbox drop d42")
 def drop(
+    client: Client,
+    sink: Output,
     deliveries: DeliveriesArgument = None,
     channel: ChannelOption = "",
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Forget dead letters. They are never sent."""
     which = first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
     confirm(f"Forget {which}? What they say is never sent.", yes=yes)
-    with admin(context) as client:
-        request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
-        found = client.change(client.alerts.DropDeliveries, request)
-    output(as_json).value(as_document(found), f"forgot {counted(len(found.ids), 'dead letter')}")
+    request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
+    found = client.change(client.alerts.DropDeliveries, request)
+    sink.value(as_document(found), f"forgot {counted(len(found.ids), 'dead letter')}")
 
 
 def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
@@ -20,10 +21,9 @@ RuleArgument = Annotated[str, typer.Argument(help="One of those in `dwctl alert 
 
 
 @app.command("list", epilog="Example: dwctl alert rules list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the rules as they are in force."""
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest())
+    found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest())
     columns = (
         "rule",
         Column(name="severity", is_state=True),
@@ -33,27 +33,26 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="condition", rank=3, folded_chars=40),
     )
     rows = ((r.name, r.severity, _state(r), _time(r.for_seconds), str(r.alerts), r.condition) for r in found.rules)
-    output(as_json).table(table("rules", columns, rows), as_document(found))
+    sink.table(table("rules", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl alert rules show NodeDown")
-def show(rule: RuleArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Show a rule: its condition, what it means, and what helps."""
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
+    found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
     for one in found.rules:
-        _print(one, as_json=as_json)
+        _print(sink, one)
 
 
 @app.command("set", epilog="Example: dwctl alert rules set NodeDown --for 1m --severity warning")
 def set_(
+    client: Client,
+    sink: Output,
     rule: RuleArgument,
     threshold: Annotated[float | None, typer.Option(help="The figure that its condition compares with.")] = None,
     duration: Annotated[str, typer.Option("--for", help="How long the condition holds before it fires.")] = "",
     resolve_after: Annotated[str, typer.Option(help="How long the condition is gone before it is resolved.")] = "",
     severity: Annotated[str, typer.Option(help="info, warning or critical.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change the figures of a rule. What is left out stays as it is."""
     if threshold is None and not (duration or resolve_after or severity):
@@ -61,34 +60,33 @@ def set_(
         raise InvalidArgument("dwctl.usage", "nothing is to be changed", hint=hint)
     times = {"for_seconds": duration, "resolve_seconds": resolve_after}
     seconds = {name: min(parse_duration(text), 1 << 31) for name, text in times.items() if text}
-    _tune(context, as_json, name=rule, threshold=threshold, severity=severity, **seconds)
+    _tune(client, sink, name=rule, threshold=threshold, severity=severity, **seconds)
 
 
 @app.command(epilog="Example: dwctl alert rules disable NodeDown")
-def disable(rule: RuleArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def disable(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Stop evaluating a rule. Its open alerts are resolved."""
-    _tune(context, as_json, name=rule, disabled=True)
+    _tune(client, sink, name=rule, disabled=True)
 
 
 @app.command(epilog="Example: dwctl alert rules enable NodeDown")
-def enable(rule: RuleArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def enable(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Evaluate a disabled rule again."""
-    _tune(context, as_json, name=rule, disabled=False)
+    _tune(client, sink, name=rule, disabled=False)
 
 
 @app.command(epilog="Example: dwctl alert rules reset NodeDown")
-def reset(rule: RuleArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def reset(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Go back to the rule as it was shipped."""
-    _tune(context, as_json, name=rule, reset=True)
+    _tune(client, sink, name=rule, reset=True)
 
 
-def _tune(context: str | None, as_json: bool, **fields: Any) -> None:
-    with admin(context) as client:
-        tuned = client.change(client.alerts.TuneAlertRule, client.alerts_pb.TuneAlertRuleRequest(**fields))
-    _print(tuned, as_json=as_json)
+def _tune(client: Client, sink: Output, **fields: Any) -> None:
+    tuned = client.change(client.alerts.TuneAlertRule, client.alerts_pb.TuneAlertRuleRequest(**fields))
+    _print(sink, tuned)
 
 
-def _print(rule: alerts_pb2.AlertRuleInfo, *, as_json: bool) -> None:
+def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
     facts = {
         "condition": rule.condition,
         "fires after": _time(rule.for_seconds),
@@ -101,7 +99,7 @@ def _print(rule: alerts_pb2.AlertRuleInfo, *, as_json: bool) -> None:
         "what helps": rule.command,
     }
     lines = [f"{rule.name} ({rule.severity}, {_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]
-    output(as_json).value(as_document(rule), "\n".join(lines))
+    sink.value(as_document(rule), "\n".join(lines))
 
 
 def _state(rule: alerts_pb2.AlertRuleInfo) -> str:

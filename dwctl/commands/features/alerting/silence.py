@@ -7,7 +7,8 @@ from typing import Annotated
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.instants import interpretation, parse_time
@@ -18,10 +19,9 @@ app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl alert silence list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the silences that have not ended, and the nodes in maintenance."""
-    with admin(context) as client:
-        found = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
+    found = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
     columns = (
         "silence",
         "matchers",
@@ -39,11 +39,13 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for one in found.silences
     )
-    output(as_json).table(table("silences", columns, rows), as_document(found))
+    sink.table(table("silences", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl alert silence add node=n3 --for 2h --comment 'new disks'")
 def add(
+    client: Client,
+    sink: Output,
     duration: Annotated[str, typer.Option("--for", help="How long it lasts, like 30m or 2d.")],
     matchers: Annotated[
         list[str] | None, typer.Argument(help="Alerts have to fit all of these, like rule=NodeDown node=n3.")
@@ -53,30 +55,22 @@ def add(
     maintenance: Annotated[
         bool, typer.Option("--maintenance", help="It is planned work. Without matchers it mutes every alert.")
     ] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Tell nobody of alerts for a time. They are still listed, and are sent if they outlast it."""
     seconds = min(parse_duration(duration), 1 << 31)
     starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
     if note := interpretation("--from", start, format_instant(starts)):
-        output(as_json).for_question().note(note)
-    with admin(context) as client:
-        request = client.alerts_pb.AddSilenceRequest(
-            matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
-        )
-        made = client.change(client.alerts.AddSilence, request)
+        sink.for_question().note(note)
+    request = client.alerts_pb.AddSilenceRequest(
+        matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
+    )
+    made = client.change(client.alerts.AddSilence, request)
     span = f"from {when(made.starts_unix_ms)} until {when(made.ends_unix_ms)}"
-    output(as_json).value(as_document(made), f"{made.id} holds {span}; it fits {counted(made.alerts, 'open alert')}")
+    sink.value(as_document(made), f"{made.id} holds {span}; it fits {counted(made.alerts, 'open alert')}")
 
 
 @app.command(epilog="Example: dwctl alert silence end s3")
-def end(
-    silence: Annotated[str, typer.Argument(help="A silence like s3.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def end(client: Client, sink: Output, silence: Annotated[str, typer.Argument(help="A silence like s3.")]) -> None:
     """End a silence now. The alerts that it muted are sent."""
-    with admin(context) as client:
-        ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
-    output(as_json).value(as_document(ended), f"{ended.id} has ended")
+    ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
+    sink.value(as_document(ended), f"{ended.id} has ended")

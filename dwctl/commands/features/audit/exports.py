@@ -15,12 +15,11 @@ from dwctl.commands.features.audit import filters
 from dwctl.commands.features.audit.records import STALE
 from dwctl.files import blaming, replacing, write_whole
 from dwctl.output import Output, print_bytes, tell
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import audit_pb2
 
 VERIFIER = "verify-audit.py"
@@ -36,50 +35,41 @@ class Format(StrEnum):
 
 
 def export(
+    sink: Output,
     file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")],
     form: Annotated[
         Format | None, typer.Option("--format", help="Default: as the file's name ends, else jsonl.")
     ] = None,
-    since: filters.Since = "",
-    until: filters.Until = "",
-    user: filters.User = "",
-    bucket: filters.Bucket = "",
-    prefix: filters.Prefix = "",
-    action: filters.Action = "",
-    outcome: filters.Outcome = "",
-    kind: filters.Kind = "",
-    address: filters.Address = "",
-    credential: filters.Credential = "",
+    only: filters.ExportFilter = filters.Filter(),
     with_verifier: VerifierFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Export records. JSON Lines are signed; with no filter but a period they also prove that none is left out."""
-    sink, path = output(as_json), Path(file)
+    path = Path(file)
     form = form or next((one for one in Format if path.suffix.lower() == f".{one}"), Format.JSONL)
     if with_verifier and (form is not Format.JSONL or file == "-"):
         raise InvalidArgument("dwctl.usage", "the verifier reads files of JSON Lines", hint="export to FILE.jsonl")
-    wanted = filters.conditions(since, until, prefix, user=user, bucket=bucket, action=action, outcome=outcome)
-    wanted |= {"kind": kind, "address": address, "credential": credential}
+    wanted = only.conditions()
     records = size = 0
     with admin(context) as client:
-        pieces = exported(client, wanted, form, output(as_json or file == "-"))  # a bar would mingle with the records
+        progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records
+        pieces = exported(client, wanted, form, progress)
         if file == "-":
             print_bytes(piece.data for piece in pieces)
             return
         with blaming(path), replacing(path, mode=0o600) as stream, closing(pieces):
             for piece in pieces:
                 records, size = records + piece.records, size + stream.write(piece.data)
-    told = {"file": file, "format": form.value, "records": records, "size": size}
-    _tell(sink, told, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
+    fields = {"file": file, "format": form.value, "records": records, "size": size}
+    _tell(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
 
 
 def prove(
+    sink: Output,
     record: filters.SequenceArgument,
     file: Annotated[Path, typer.Argument(help="Where to write the proof.")],
     with_verifier: VerifierFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Write the proof that one record is in the trail. It shows no other record, and is verified offline."""
     with admin(context) as client:
@@ -87,12 +77,12 @@ def prove(
         found = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
     with blaming(file):
         write_whole(file, found.proof, mode=0o600)
-    told = {"file": str(file), "record": record}
-    _tell(output(as_json), told, f"the proof of record {record}", with_verifier=with_verifier)
+    fields = {"file": str(file), "record": record}
+    _tell(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
 
 def exported(
-    client: AdminClient, wanted: dict[str, Any], form: Format, sink: Output
+    client: Client, wanted: dict[str, Any], form: Format, sink: Output
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
     """Yields the pieces of an export, and shows progress until it is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
@@ -108,11 +98,11 @@ def exported(
         tell(f"{STALE}\n")
 
 
-def _tell(sink: Output, told: dict[str, Any], what: str, *, with_verifier: bool) -> None:
-    file, said = Path(told["file"]), f"wrote {told['file']}: {what}"
+def _tell(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
+    file, member = Path(fields["file"]), f"wrote {fields['file']}: {what}"
     verifier = file.with_name(VERIFIER)
     if with_verifier:
         with blaming(verifier):
             write_whole(verifier, files("dwd.base.formats.audit").joinpath("verifier.py").read_text())
-        said += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
-    sink.value({**told, "verifier": str(verifier) if with_verifier else ""}, said)
+        member += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
+    sink.value({**fields, "verifier": str(verifier) if with_verifier else ""}, member)

@@ -11,7 +11,7 @@ import typer
 from dwctl import live_view
 from dwctl.commands.features.audit import filters
 from dwctl.output import Output
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError, NotFound
@@ -19,7 +19,6 @@ from dwd.base.escaping import visible
 from dwd.base.units import format_instant
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import audit_pb2
 
 LIMIT_MAX = 100_000
@@ -34,32 +33,19 @@ _COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="w
 
 
 def query(
-    since: filters.Since = "",
-    until: filters.Until = "",
-    user: filters.User = "",
-    bucket: filters.Bucket = "",
-    prefix: filters.Prefix = "",
-    action: filters.Action = "",
-    outcome: filters.Outcome = "",
-    kind: filters.Kind = "",
-    address: filters.Address = "",
-    credential: filters.Credential = "",
-    request_id: filters.RequestId = "",
+    client: Client,
+    sink: Output,
+    only: filters.Filter = filters.Filter(),
     limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
     before: Annotated[
         int | None, typer.Option(min=2, max=filters.SEQUENCE_MAX, help="Only records before this one.")
     ] = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show who did what, oldest first. Sealed records are searched too."""
-    sink = output(as_json)
-    wanted = filters.conditions(since, until, prefix, user=user, bucket=bucket, action=action, outcome=outcome)
-    wanted |= {"kind": kind, "address": address, "credential": credential, "request_id": request_id}
-    with admin(context) as client:
-        found = _latest(client, wanted, limit, before - 1 if before else 0)
+    wanted = only.conditions()
+    found = _latest(client, wanted, limit, before - 1 if before else 0)
     sink.table(_table(found.records), as_document(found))
-    if user and "/" not in user and not found.records:
+    if only.user and "/" not in only.user and not found.records:
         sink.note(NO_CALLER)
     if found.cursor:
         sink.note(f"earlier records may fit too: add --before {found.cursor + 1}")
@@ -67,7 +53,7 @@ def query(
         sink.note(STALE)
 
 
-def show(record: filters.SequenceArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(sink: Output, record: filters.SequenceArgument, context: ContextOption = None) -> None:
     """Show every field of one record."""
     with admin(context) as client:
         page = client.ask(client.audit.QueryAudit, client.audit_pb.QueryAuditRequest(cursor=record, limit=1))
@@ -75,26 +61,18 @@ def show(record: filters.SequenceArgument, context: ContextOption = None, as_jso
         raise NotFound("audit.no_such_record", f"the trail has no record {record}", hint="see `dwctl audit query`")
     found = as_document(page.records[0])
     texts = (f"  {name}: {visible(text)}" for name, text in found.items() if text and isinstance(text, str))
-    output(as_json).value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
+    sink.value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
 
 
 def tail(
+    sink: Output,
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing records as they come.")] = False,
     limit: Annotated[int, typer.Option("--limit", "-n", min=0, max=LIMIT_MAX, help="The latest so many.")] = 10,
-    user: filters.User = "",
-    bucket: filters.Bucket = "",
-    prefix: filters.Prefix = "",
-    action: filters.Action = "",
-    outcome: filters.Outcome = "",
-    kind: filters.Kind = "",
-    address: filters.Address = "",
+    only: filters.TailFilter = filters.Filter(),
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Print the latest records, a line each, and follow the trail."""
-    sink = output(as_json)
-    wanted = filters.conditions(prefix=prefix, user=user, bucket=bucket, action=action, outcome=outcome)
-    wanted |= {"kind": kind, "address": address}
+    wanted = only.conditions()
     with admin(context) as client:
         found = _latest(client, wanted, limit, 0)
     _print_each(found.records, sink)
@@ -104,7 +82,7 @@ def tail(
         _follow(context, wanted, max([found.newest, *(one.sequence for one in found.records)]) + 1, sink)
 
 
-def _latest(client: AdminClient, wanted: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
+def _latest(client: Client, wanted: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
     """Returns the last records that fit, up to the cursor, oldest first."""
     whole: audit_pb2.AuditPage = client.audit_pb.AuditPage()
     while True:
@@ -123,7 +101,7 @@ def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Outp
     """Prints each record once and in order, whichever node sends it."""
     trouble = ""
 
-    def print_new(client: AdminClient) -> None:
+    def print_new(client: Client) -> None:
         nonlocal cursor, trouble
         request = client.audit_pb.FollowAuditRequest(filter=wanted, cursor=cursor)
         for page in client.stream(client.audit.FollowAudit, request):

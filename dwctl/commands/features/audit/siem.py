@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects.remote import AuthorityOption, read_authority
-from dwctl.output import confirm
+from dwctl.output import Output, confirm
 from dwctl.remote_keys import read_option_secret
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -38,6 +38,8 @@ NetworkOption = Annotated[
 
 @app.command(epilog="Example: dwctl security siem add soc splunk https://splunk.example.com:8088 --secret-file hec.txt")
 def add(
+    client: Client,
+    sink: Output,
     name: NameArgument,
     kind: Annotated[str, typer.Argument(help="splunk, elastic, syslog or cef.")],
     endpoint: Annotated[str, typer.Argument(help="https://HOST:PORT, or tls://HOST:PORT for syslog and cef.")],
@@ -56,8 +58,6 @@ def add(
     replace: Annotated[
         bool, typer.Option("--replace", help="Replace the sink of this name, and go on where it has got to.")
     ] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Add a sink, which is sent the audit trail from now on. Its secret is kept sealed, and never shown again."""
     if "@" in endpoint or "?" in endpoint:
@@ -69,39 +69,35 @@ def add(
         code_if_empty="siem.bad_sink",
         pem=kind in {"syslog", "cef"},
     )
-    with admin(context) as client:
-        request = client.siem_pb.AddSinkRequest(
-            name=name,
-            kind=kind,
-            endpoint=endpoint,
-            secret=secret,
-            user=user,
-            index=index,
-            security_only=security_only,
-            from_start=from_start,
-            message_bytes_max=max_message_bytes,
-            networks=allow_network,
-            authority=read_authority(ca),
-            replace=replace,
-        )
-        made = client.change(client.siem.AddSink, request)
-    said = f"sink {made.name} at {made.endpoint} is sent {_takes(made)} records from number {made.next_sequence} on"
-    output(as_json).value(as_document(made), f"{said}\nnext: dwctl security siem test {made.name}")
+    request = client.siem_pb.AddSinkRequest(
+        name=name,
+        kind=kind,
+        endpoint=endpoint,
+        secret=secret,
+        user=user,
+        index=index,
+        security_only=security_only,
+        from_start=from_start,
+        message_bytes_max=max_message_bytes,
+        networks=allow_network,
+        authority=read_authority(ca),
+        replace=replace,
+    )
+    made = client.change(client.siem.AddSink, request)
+    text = f"sink {made.name} at {made.endpoint} is sent {_takes(made)} records from number {made.next_sequence} on"
+    sink.value(as_document(made), f"{text}\nnext: dwctl security siem test {made.name}")
     if made.message_bytes_max:
-        output(as_json).note(f"messages are cut to {made.message_bytes_max:,} bytes: see --max-message-bytes")
+        sink.note(f"messages are cut to {made.message_bytes_max:,} bytes: see --max-message-bytes")
     if kind in {"syslog", "cef"}:
-        output(as_json).note(
-            "syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`"
-        )
+        sink.note("syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`")
     elif kind == "splunk":
-        output(as_json).note("Splunk answers before it indexes: after it crashes, fill gaps with `dwctl audit export`")
+        sink.note("Splunk answers before it indexes: after it crashes, fill gaps with `dwctl audit export`")
 
 
 @app.command("list", epilog="Example: dwctl security siem list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the sinks, how many records each is behind, and why one fails."""
-    with admin(context) as client:
-        found = client.ask(client.siem.ListSinks, client.siem_pb.ListSinksRequest())
+    found = client.ask(client.siem.ListSinks, client.siem_pb.ListSinksRequest())
     columns = (
         "name",
         "kind",
@@ -110,7 +106,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="behind", is_number=True),
         Column(name="state", is_state=True),
     )
-    out = output(as_json)
+    out = sink
     out.table(table("sinks", columns, map(_row, found.sinks)), as_document(found))
     for one in found.sinks:
         if one.failure:
@@ -120,21 +116,20 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
 
 @app.command(epilog="Example: dwctl security siem remove soc --yes")
-def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Remove a sink and its secret. It never gets the records that it is behind."""
     confirm(f"Remove sink {name} and its secret? It is sent no more records.", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.siem.RemoveSink, client.siem_pb.RemoveSinkRequest(name=name))
-    output(as_json).value({"removed": name}, f"removed sink {name}")
+    client.change(client.siem.RemoveSink, client.siem_pb.RemoveSinkRequest(name=name))
+    sink.value({"removed": name}, f"removed sink {name}")
 
 
 @app.command("test", epilog="Example: dwctl security siem test soc")
-def try_out(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def try_out(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
     """Send a sink one test event. The exit code is 1 unless it took it."""
     with admin(context) as client:
         found = client.change(client.siem.TestSink, client.siem_pb.TestSinkRequest(name=name))
-    said = f"failed: {found.failure}" if found.failure else "took the event siem:Test"
-    output(as_json).value(as_document(found), f"sink {name} {said}")
+    text = f"failed: {found.failure}" if found.failure else "took the event siem:Test"
+    sink.value(as_document(found), f"sink {name} {text}")
     if found.failure:
         raise typer.Exit(Exit.FAILED)
 

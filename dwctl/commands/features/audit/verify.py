@@ -14,13 +14,12 @@ from dwctl.commands.features.audit import filters
 from dwctl.commands.features.audit.exports import Format, exported
 from dwctl.files import blaming
 from dwctl.output import Output
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.escaping import visible
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.base.formats.audit.verifier import Summary
 
 Anchored = list[tuple[int, bytes]]
@@ -28,6 +27,7 @@ _KEY_HINT = "give --key what `dwctl audit key` printed, or a file that holds it"
 
 
 def verify(
+    sink: Output,
     file: Annotated[
         Path | None, typer.Argument(help="An export or a proof; no cluster is needed. Default: the cluster's trail.")
     ] = None,
@@ -41,10 +41,9 @@ def verify(
     until: filters.Until = "",
     skip_anchors: Annotated[bool, typer.Option("--skip-anchors", help="Do not ask the cluster's anchors.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Verify hashes, chain, roots, signatures and anchors; exit 1 at the first fault, and 5 if an anchor is unread."""
-    sink, anchors, period = output(as_json), _anchors(anchor or ()), filters.conditions(since, until)
+    anchors, period = _anchors(anchor or ()), filters.Filter(since=since, until=until).conditions()
     if file is None:
         if key == "":
             raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)
@@ -72,7 +71,7 @@ def pinned_key(text: str) -> bytes:
 
 
 def _verify_cluster(
-    client: AdminClient,
+    client: Client,
     key: bytes | None,
     anchors: Anchored,
     period: dict[str, Any],

@@ -10,9 +10,9 @@ import typer
 
 from dwctl.commands.features.backup import policy, repo, restore, standalone
 from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, sound_alarms
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, run_job
+from dwctl.output import Output, confirm
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
@@ -34,27 +34,26 @@ class Depth(StrEnum):
 
 
 @app.command(epilog="Example: dwctl backup keygen vault.key")
-def keygen(file: Annotated[Path, typer.Argument(help="Where to write it.")], as_json: JsonFlag = False) -> None:
+def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Where to write it.")]) -> None:
     """Write an identity that opens backups, and print its recipient. This needs no cluster."""
     from dwctl.commands.features.backup.offline import write_identity
 
-    recipient, sink = write_identity(file), output(as_json)
+    recipient = write_identity(file)
     sink.note(f"keep {file} away from the cluster: once that is lost, only an identity opens its backups")
     sink.value({"identity": str(file), "recipient": recipient}, recipient)
 
 
 @app.command("list", epilog="Example: dwctl backup list vault --policy nightly")
 def list_(
+    sink: Output,
     name: RepoArgument,
     policy: Annotated[str, typer.Option(help="Only those of this policy.")] = "",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the backups, the times that can be restored, and the gaps. Exits with 1 if a manifest is damaged."""
     with admin(context) as client:
         request = client.repositories_pb.ListBackupsRequest(name=name, policy=policy)
         reply = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS)
-    sink = output(as_json)
     columns = ("backup", "policy", "as of", "versions", "size", Column(name="legal hold", rank=1))
     rows = (
         (
@@ -74,15 +73,14 @@ def list_(
     for span in reply.gaps:
         end = format_instant(span.to_unix_ms) if span.to_unix_ms else "the next backup"
         sink.note(f"{span.policy}: gap from {format_instant(span.from_unix_ms)} to {end}: {span.reason}")
-    sound_alarms(reply.damage, as_json=as_json)
+    sound_alarms(sink, reply.damage)
 
 
 @app.command(epilog="Example: dwctl backup show vault b17")
-def show(name: RepoArgument, backup: BackupArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: RepoArgument, backup: BackupArgument) -> None:
     """Show one backup: its scope, its size, its roots, and the run that made it."""
-    with admin(context) as client:
-        request = client.repositories_pb.ListBackupsRequest(name=name, backup=backup or "-")
-        one = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS).backups[0]
+    request = client.repositories_pb.ListBackupsRequest(name=name, backup=backup or "-")
+    one = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS).backups[0]
     facts = {
         "backup": f"{one.backup} of policy {one.policy}, as of {format_instant(one.cut_unix_ms)}",
         "scope": f"{one.bucket}/{one.prefix}" if one.bucket else "the whole cluster",
@@ -93,41 +91,40 @@ def show(name: RepoArgument, backup: BackupArgument, context: ContextOption = No
         "legal hold": one.legal_hold,
         "locked until": one.locked_until_unix_ms and when(one.locked_until_unix_ms),
     }
-    output(as_json).value(as_document(one), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
+    sink.value(as_document(one), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
 
 
 @app.command(epilog='Example: dwctl backup hold vault b17 --reason "case 2026-114"')
 def hold(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     backup: BackupArgument,
     reason: Annotated[str, typer.Option(help="Why it must be kept.")] = "",
     release: Annotated[bool, typer.Option("--release", help="Lift the hold.")] = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Put a legal hold on a backup, so that no prune removes it."""
     if release:
         confirm(f"Lift the legal hold on {backup}? The next prune may remove it.", yes=yes)
-    with admin(context) as client:
-        request = client.repositories_pb.HoldBackupRequest(name=name, backup=backup, reason=reason, release=release)
-        job = client.change(client.repositories.HoldBackup, request, seconds=TARGET_SECONDS).job
-    said = f"{backup} is {'released' if release else 'held'}"
+    request = client.repositories_pb.HoldBackupRequest(name=name, backup=backup, reason=reason, release=release)
+    job = client.change(client.repositories.HoldBackup, request, seconds=TARGET_SECONDS).job
+    text = f"{backup} is {'released' if release else 'held'}"
     if job:
-        said += f"; the target's object lock follows: see `dwctl job watch {job}`"
+        text += f"; the target's object lock follows: see `dwctl job watch {job}`"
     elif not release:
-        said += "; this binds prunes only, as the target offers no object lock"
-    output(as_json).value({"backup": backup, "held": not release, "job": job}, said)
+        text += "; this binds prunes only, as the target offers no object lock"
+    sink.value({"backup": backup, "held": not release, "job": job}, text)
 
 
 @app.command(epilog="Example: dwctl backup verify vault --depth content")
 def verify(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     depth: Annotated[Depth, typer.Option(help="content reads every byte; restore is a drill.")] = Depth.CATALOGUE,
     timeout: Annotated[str, typer.Option(help="Give up after so long; default: 12h, and 30d for the content.")] = "",
     wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Verify a repository. Exits with 1 unless the verdict is SUCCESSFUL."""
     kind, how = (
@@ -136,35 +133,20 @@ def verify(
         else ("backup.verify", {"depth": depth.value})
     )
     arguments = {"repo": name, **how, **({"timeout": timeout} if timeout else {})}
-    with admin(context) as client:
-        run_job(client, kind, arguments, yes=True, wait=wait, as_json=as_json)
+    run_job(client, sink, kind, arguments, JobOptions(yes=True, wait=wait))
 
 
 @app.command(epilog="Example: dwctl backup prune vault --dry-run")
 def prune(
+    client: Client,
+    sink: Output,
+    flags: ForcibleJobFlags,
     name: RepoArgument,
     forget: Annotated[list[str] | None, typer.Option(help="Remove this backup too, even if it is unreadable.")] = None,
-    dry_run: DryRunFlag = False,
-    force: ForceFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Remove the backups that no retention keeps. This is refused while one that stays is damaged."""
     arguments = {"repo": name, **({"forget": ",".join(forget)} if forget else {})}
-    with admin(context) as client:
-        run_job(
-            client,
-            "backup.prune",
-            arguments,
-            dry_run=dry_run,
-            force=force,
-            yes=yes,
-            wait=wait,
-            as_json=as_json,
-            destroys=name,
-        )
+    run_job(client, sink, "backup.prune", arguments, flags, destroys=name)
 
 
 app.command("open", epilog="Example: dwctl backup open /mnt/backups --identity vault.key --extract out")(

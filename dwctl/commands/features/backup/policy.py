@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.jobs import WaitFlag, concluded, follow_job, start_job
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -34,6 +34,8 @@ Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep every mom
 
 @app.command("set", epilog="Example: dwctl backup policy set nightly --repo vault --schedule daily --continuous")
 def set_(
+    client: Client,
+    sink: Output,
     name: PolicyArgument,
     repo: Annotated[str | None, typer.Option(help="The repository; a new policy needs one.")] = None,
     bucket: Annotated[str | None, typer.Option(help="Only this bucket; '' stands for the whole cluster.")] = None,
@@ -52,87 +54,80 @@ def set_(
     keep_monthly: Periods = None,
     keep_yearly: Periods = None,
     keep_point_in_time: Days = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a policy, or change the settings that are named. Without any --keep option all backups are kept."""
-    with admin(context) as client:
-        settings = client.backups_pb.BackupSettings(
-            repo=repo,
-            bucket=bucket,
-            prefix=prefix,
-            schedule="" if schedule == "off" else schedule,
-            zone=zone,
-            window_seconds=_number(window, parse_duration, bits=32),
-            continuous=continuous,
-            urgent=urgent,
-            bytes_per_second=_number(bandwidth, parse_rate, bits=63),
-            hold_bytes=_number(hold_bytes, parse_bytes, bits=63),
-            rpo_objective_seconds=_number(rpo, parse_duration, bits=32),
-            keep_last=keep_last,
-            keep_daily=keep_daily,
-            keep_weekly=keep_weekly,
-            keep_monthly=keep_monthly,
-            keep_yearly=keep_yearly,
-            keep_point_in_time_days=keep_point_in_time,
-        )
-        request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
-        made = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
-    output(as_json).value(as_document(made), "\n".join(_lines(made)))
+    settings = client.backups_pb.BackupSettings(
+        repo=repo,
+        bucket=bucket,
+        prefix=prefix,
+        schedule="" if schedule == "off" else schedule,
+        zone=zone,
+        window_seconds=_number(window, parse_duration, bits=32),
+        continuous=continuous,
+        urgent=urgent,
+        bytes_per_second=_number(bandwidth, parse_rate, bits=63),
+        hold_bytes=_number(hold_bytes, parse_bytes, bits=63),
+        rpo_objective_seconds=_number(rpo, parse_duration, bits=32),
+        keep_last=keep_last,
+        keep_daily=keep_daily,
+        keep_weekly=keep_weekly,
+        keep_monthly=keep_monthly,
+        keep_yearly=keep_yearly,
+        keep_point_in_time_days=keep_point_in_time,
+    )
+    request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
+    made = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
+    sink.value(as_document(made), "\n".join(_lines(made)))
 
 
 @app.command("list", epilog="Example: dwctl backup policy list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the policies with their settings."""
-    reply = _ask("", context)
+    reply = _ask(client, "")
     rows = [
         (one.name, one.settings.repo, _scope(one.settings), _times(one.settings), _keeps(one.settings))
         for one in reply.policies
     ]
     columns = ("name", "repository", "scope", "when", Column(name="keeps", rank=1))
-    output(as_json).table(table("policies", columns, rows), as_document(reply))
+    sink.table(table("policies", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl backup policy show nightly")
-def show(name: PolicyArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: PolicyArgument) -> None:
     """Show the settings and the state of a policy."""
-    for one in _ask(name, context).policies:
-        output(as_json).value(as_document(one), "\n".join((*_lines(one), *(f"ALARM: {text}" for text in one.alarms))))
+    for one in _ask(client, name).policies:
+        sink.value(as_document(one), "\n".join((*_lines(one), *(f"ALARM: {text}" for text in one.alarms))))
 
 
 @app.command(epilog="Example: dwctl backup policy remove nightly --yes")
-def remove(
-    name: PolicyArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False
-) -> None:
+def remove(client: Client, sink: Output, name: PolicyArgument, yes: YesFlag = False) -> None:
     """Stop backing up under a policy. The backups that it has taken stay."""
     confirm(f"Remove policy {name}? Its scope is no longer backed up.", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.backups.RemoveBackupPolicy, client.backups_pb.RemoveBackupPolicyRequest(name=name))
-    output(as_json).value({"removed": name}, f"removed policy {name}; its backups stay")
+    client.change(client.backups.RemoveBackupPolicy, client.backups_pb.RemoveBackupPolicyRequest(name=name))
+    sink.value({"removed": name}, f"removed policy {name}; its backups stay")
 
 
 def run(
+    client: Client,
+    sink: Output,
     policy: PolicyArgument,
     full: Annotated[bool, typer.Option("--full", help="Read every version anew, and not only the changes.")] = False,
     wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Take a backup now. It copies only the blocks that the repository lacks."""
     arguments = {"policy": policy, "full": "true"} if full else {"policy": policy}
-    with admin(context) as client:
-        job = start_job(client, "backup.run", arguments, wait=wait, as_json=as_json)
-        concluded(follow_job(client, job, as_json=as_json), output(as_json))
+    job = start_job(client, sink, "backup.run", arguments, wait=wait)
+    concluded(follow_job(client, sink, job), sink)
 
 
 def status(
+    client: Client,
+    sink: Output,
     policy: Annotated[str, typer.Argument(help="Only this policy.", show_default=False)] = "",
     check: Annotated[bool, typer.Option("--check", help="Exit 1 on an alarm, or if there is no policy.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what a disaster would cost now. The RPO is the age of the oldest change that is not saved yet."""
-    reply, sink = _ask(policy, context), output(as_json)
+    reply = _ask(client, policy)
     rows = [(one.name, _last(one), _next(one), _rpo(one), _until(one)) for one in reply.policies]
     columns = ("policy", "last backup", Column(name="next", rank=1), "rpo", "recoverable until")
     sink.table(table("policies", columns, rows), as_document(reply))
@@ -143,10 +138,9 @@ def status(
         raise typer.Exit(Exit.FAILED)
 
 
-def _ask(name: str, context: str | None) -> ListBackupPoliciesReply:
-    with admin(context) as client:
-        request = client.backups_pb.ListBackupPoliciesRequest(name=name)
-        reply: ListBackupPoliciesReply = client.ask(client.backups.ListBackupPolicies, request, seconds=ASK_SECONDS)
+def _ask(client: Client, name: str) -> ListBackupPoliciesReply:
+    request = client.backups_pb.ListBackupPoliciesRequest(name=name)
+    reply: ListBackupPoliciesReply = client.ask(client.backups.ListBackupPolicies, request, seconds=ASK_SECONDS)
     return reply
 
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.files import blaming
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.exits import Exit
@@ -30,121 +30,116 @@ EscrowOption = Annotated[list[str] | None, typer.Option(help="Add a recipient wh
 
 @app.command(epilog='Example: dwctl backup repo add vault /mnt/backups --recipient "$(dwctl backup keygen vault.key)"')
 def add(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     location: LocationArgument,
     recipient: Annotated[list[str], typer.Option(help="Who can open it, as `dwctl backup keygen` printed it.")],
     escrow: EscrowOption = None,
     lock_days: Annotated[int, typer.Option(min=0, max=36500, help="Set the target's object lock for so long.")] = 0,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Make a repository in an empty place. It is pruned and its catalogue verified daily, and its content weekly."""
-    with admin(context) as client:
-        request = client.repositories_pb.AddRepositoryRequest(
-            name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
-        )
-        made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(made, f"next: dwctl backup policy set nightly --repo {name} --schedule daily", as_json=as_json)
+    request = client.repositories_pb.AddRepositoryRequest(
+        name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
+    )
+    made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
+    _print(sink, made, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")
 
 
 @app.command(epilog="Example: dwctl backup repo attach old /mnt/backups --identity vault.key")
 def attach(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     location: LocationArgument,
     identity: IdentityOption,
     take_over: Annotated[bool, typer.Option("--take-over", help="Write it from now on, in its owner's place.")] = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Use a repository that exists. It is read-only unless it is taken over. The cluster does not keep the identity."""
     if take_over:
         confirm(f"Take over {location}? The cluster that writes it now is refused from then on.", yes=yes)
     with blaming(identity, code="repository.bad_identity"):
         text = read_keys(identity, required=True).decode()
-    with admin(context) as client:
-        request = client.repositories_pb.AddRepositoryRequest(
-            name=name, location=location, identity=text, take_over=take_over
-        )
-        made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(made, f"next: dwctl backup list {name}", as_json=as_json)
+    request = client.repositories_pb.AddRepositoryRequest(
+        name=name, location=location, identity=text, take_over=take_over
+    )
+    made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
+    _print(sink, made, f"next: dwctl backup list {name}")
 
 
 @app.command("list", epilog="Example: dwctl backup repo list --json")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(sink: Output, context: ContextOption = None) -> None:
     """List the repositories with their verdicts. Exits with 1 if a verification or a prune failed or is overdue."""
     with admin(context) as client:
         reply = client.ask(client.repositories.ListRepositories, client.repositories_pb.ListRepositoriesRequest())
     depths = ("catalogue", "content", "restore")
     rows = []
     for one in reply.repositories:
-        said = {work.work: "overdue" if work.overdue else work.verdict for work in one.upkeep}
-        rows.append((one.name, one.location, _access(one), *(said.get(depth) or "-" for depth in depths)))
+        verdicts = {work.work: "overdue" if work.overdue else work.verdict for work in one.upkeep}
+        rows.append((one.name, one.location, _access(one), *(verdicts.get(depth) or "-" for depth in depths)))
     columns = ("name", "location", Column(name="access", rank=1), *depths)
-    output(as_json).table(table("repositories", columns, rows), as_document(reply))
-    sound_alarms((alarm for one in reply.repositories for alarm in one.alarms), as_json=as_json)
+    sink.table(table("repositories", columns, rows), as_document(reply))
+    sound_alarms(sink, (alarm for one in reply.repositories for alarm in one.alarms))
 
 
 @app.command(epilog="Example: dwctl backup repo show vault")
-def show(name: RepoArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(sink: Output, name: RepoArgument, context: ContextOption = None) -> None:
     """Show who opens a repository, and what its verifications found. Exits with 1 on an alarm."""
     with admin(context) as client:
         request = client.repositories_pb.ShowRepositoryRequest(name=name)
         found = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
-    _print(found, as_json=as_json)
-    sound_alarms(found.alarms, as_json=as_json)
+    _print(sink, found)
+    sound_alarms(sink, found.alarms)
 
 
 @app.command(epilog='Example: dwctl backup repo recipients vault --escrow "$(dwctl backup keygen safe.key)"')
 def recipients(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     add: Annotated[list[str] | None, typer.Option(help="Let this recipient open all backups.")] = None,
     escrow: EscrowOption = None,
     remove: Annotated[list[str] | None, typer.Option(help="Take this recipient off the list.")] = None,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Change who opens a repository. Its key stays the same, so an identity that leaked calls for a new repository."""
     confirm(f"Change who can open repository {name}?", yes=yes)
-    with admin(context) as client:
-        request = client.repositories_pb.ChangeRecipientsRequest(name=name, add=add, add_escrows=escrow, remove=remove)
-        _print(client.change(client.repositories.ChangeRecipients, request, seconds=TARGET_SECONDS), as_json=as_json)
+    request = client.repositories_pb.ChangeRecipientsRequest(name=name, add=add, add_escrows=escrow, remove=remove)
+    _print(sink, client.change(client.repositories.ChangeRecipients, request, seconds=TARGET_SECONDS))
 
 
 @app.command(epilog="Example: dwctl backup repo schedule vault restore monthly")
 def schedule(
+    client: Client,
+    sink: Output,
     name: RepoArgument,
     work: Annotated[str, typer.Argument(help="A depth of verification (catalogue, content, restore), or prune.")],
     cron: Annotated[str, typer.Argument(help="Five fields of cron, hourly, daily, weekly, monthly, or off.")],
     zone: Annotated[str, typer.Option(help="The time zone, such as Europe/Berlin.")] = "UTC",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Say when a repository is verified or pruned."""
-    with admin(context) as client:
-        request = client.repositories_pb.ScheduleUpkeepRequest(name=name, work=work, cron=cron, zone=zone)
-        _print(client.change(client.repositories.ScheduleUpkeep, request), as_json=as_json)
+    request = client.repositories_pb.ScheduleUpkeepRequest(name=name, work=work, cron=cron, zone=zone)
+    _print(sink, client.change(client.repositories.ScheduleUpkeep, request))
 
 
 @app.command(epilog="Example: dwctl backup repo remove vault --yes")
-def remove(name: RepoArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = False) -> None:
     """Forget a repository. Its files stay. This is refused while a policy or a job uses it."""
     confirm(f"Forget repository {name} and its key? Only an identity opens it afterwards.", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.repositories.RemoveRepository, client.repositories_pb.RemoveRepositoryRequest(name=name))
-    output(as_json).value({"removed": name}, f"removed repository {name}; its files were left as they are")
+    client.change(client.repositories.RemoveRepository, client.repositories_pb.RemoveRepositoryRequest(name=name))
+    sink.value({"removed": name}, f"removed repository {name}; its files were left as they are")
 
 
-def sound_alarms(alarms: Iterable[str], *, as_json: bool) -> None:
+def sound_alarms(sink: Output, alarms: Iterable[str]) -> None:
     """Prints the alarms, and ends the command with 1 if there are any."""
     if lines := [f"ALARM: {alarm}" for alarm in alarms]:
-        output(as_json).note("\n".join(lines))
+        sink.note("\n".join(lines))
         raise typer.Exit(Exit.FAILED)
 
 
-def _print(info: RepositoryInfo, *more: str, as_json: bool) -> None:
-    output(as_json).value(as_document(info), "\n".join((*_lines(info), *more)))
+def _print(sink: Output, info: RepositoryInfo, *more: str) -> None:
+    sink.value(as_document(info), "\n".join((*_lines(info), *more)))
 
 
 def _lines(info: RepositoryInfo) -> Iterator[str]:

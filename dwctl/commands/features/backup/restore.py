@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
+from dwctl.jobs import DryRunFlag, ForceFirstJobFlags, JobOptions, WaitFlag, run_job
+from dwctl.output import Output
+from dwctl.session import Client, YesFlag, as_document
 
 KIND = "backup.restore"
 EXAMPLE = "Example: dwctl restore vault --bucket photos --to-bucket photos-before --at 2026-11-30T21:40:05Z"
@@ -19,6 +17,8 @@ BackupOption = Annotated[str, typer.Option(help="A backup to restore, like b17, 
 
 
 def restore(
+    client: Client,
+    sink: Output,
     repo: Annotated[str, typer.Argument(help="The repository.")],
     *,
     backup: BackupOption = "",
@@ -38,8 +38,6 @@ def restore(
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Bring objects back from a backup, and prove it by reading them back. What clients write meanwhile stays."""
     texts = {"repo": repo, "backup": backup, "at": at, "policy": policy, "versions": versions}
@@ -47,52 +45,40 @@ def restore(
     flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
     flags |= {"drill": drill}
     arguments = {name: text for name, text in texts.items() if text} | {name: "true" for name in flags if flags[name]}
-    with admin(context) as client:
-        run_job(
-            client,
-            KIND,
-            arguments,
-            dry_run=dry_run,
-            yes=yes,
-            wait=wait,
-            as_json=as_json,
-            more=lambda job: {"restore": restore_document(client, job)},
-        )
+    run_job(
+        client,
+        sink,
+        KIND,
+        arguments,
+        JobOptions(dry_run=dry_run, yes=yes, wait=wait),
+        more=lambda job: {"restore": restore_document(client, job)},
+    )
 
 
 def take_over(
+    client: Client,
+    sink: Output,
+    flags: ForceFirstJobFlags,
     repo: Annotated[str, typer.Argument(help="The repository that this cluster was restored from.")] = "origin",
     *,
     discard: Annotated[bool, typer.Option("--discard", help="Remove what is paused, and take nothing over.")] = False,
-    force: ForceFlag = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Take the place of a lost cluster: write to its repositories, and resume its backups, channels and sinks."""
     arguments = {"discard": "true"} if discard else {"repo": repo}
-    with admin(context) as client:
-        run_job(
-            client, "backup.take_over", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json
-        )
+    run_job(client, sink, "backup.take_over", arguments, flags)
 
 
 def proof(
-    job: Annotated[str, typer.Argument(help="The job of a restore, like j142.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, job: Annotated[str, typer.Argument(help="The job of a restore, like j142.")]
 ) -> None:
     """Show which instant a restore brought back, and its content proof."""
-    with admin(context) as client:
-        found = restore_document(client, job)
+    found = restore_document(client, job)
     facts = {name: found[name] for name in ("repo", "backup", "recovered")} | (found.get("proof") or {"proof": "none"})
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}
     lines = [f"{name.replace('_', ' '):<14} {value}" for name, value in facts.items() if value != ""]
-    output(as_json).value(found, "\n".join([*lines, *found["notes"], *(f"to do: {one}" for one in found["remaining"])]))
+    sink.value(found, "\n".join([*lines, *found["notes"], *(f"to do: {one}" for one in found["remaining"])]))
 
 
-def restore_document(client: AdminClient, job: str) -> dict[str, Any]:
+def restore_document(client: Client, job: str) -> dict[str, Any]:
     """Returns the record of a restore. Raises NotFound."""
     return as_document(client.ask(client.restores.GetRestore, client.restores_pb.GetRestoreRequest(job=job)))

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.backup.repo import IdentityOption, sound_alarms
-from dwctl.session import JsonFlag, output
+from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
 
@@ -16,6 +16,7 @@ PlaceArgument = Annotated[str, typer.Argument(help="A directory, or s3://bucket/
 
 
 def open_(
+    sink: Output,
     location: PlaceArgument,
     identity: IdentityOption,
     objects: Annotated[bool, typer.Option("--objects", help="List the objects; with --json, one a line.")] = False,
@@ -28,7 +29,6 @@ def open_(
     skip_disabled_keys: Annotated[
         bool, typer.Option("--skip-disabled-keys", help="Extract no objects under disabled named keys.")
     ] = False,
-    as_json: JsonFlag = False,
 ) -> None:
     """Read a repository without a cluster. This lists its backups unless an option asks for something else."""
     from dwctl.commands.features.backup import offline
@@ -38,36 +38,36 @@ def open_(
         raise InvalidArgument("backup.arguments", "these options do not go together", hint=hint)
     if verify and (backup or at or bucket):
         raise InvalidArgument("backup.arguments", "--verify reads the whole repository", hint="leave the others out")
-    opened, choice = offline.Opened(location, identity, output(as_json)), offline.Choice(backup, at, bucket, prefix)
+    opened, choice = offline.Opened(location, identity, sink), offline.Choice(backup, at, bucket, prefix)
     if extract:
         work = opened.extract(choice, extract, skip_disabled_keys=skip_disabled_keys)
     elif objects or any(choice):
         work = opened.list_objects(choice)
     else:
         work = opened.verify() if verify else opened.list_backups()
-    sound_alarms(offline.run(work), as_json=as_json)
+    sound_alarms(sink, offline.run(work))
 
 
 def export(
+    sink: Output,
     location: PlaceArgument,
     identity: IdentityOption,
     to: Annotated[Path, typer.Option(help="An empty directory for the volumes.")],
     volume_size: Annotated[str, typer.Option(help="The most that one volume holds.")] = "1TB",
-    as_json: JsonFlag = False,
 ) -> None:
     """Copy a repository into encrypted volumes with inventories and labels. This needs no cluster."""
     from dwctl.commands.features.backup import offline
 
-    offline.run(offline.Opened(location, identity, output(as_json)).export(to, parse_bytes(volume_size)))
+    offline.run(offline.Opened(location, identity, sink).export(to, parse_bytes(volume_size)))
 
 
 def import_(
+    sink: Output,
     volumes: Annotated[list[Path], typer.Argument(help="The directories of some volumes, in any order.")],
     identity: IdentityOption,
     to: Annotated[str, typer.Option(help="Where the repository is put together. Without it nothing is copied.")] = "",
-    as_json: JsonFlag = False,
 ) -> None:
     """Verify volumes, and put a repository together from them. This needs no cluster."""
     from dwctl.commands.features.backup import offline
 
-    offline.run(offline.import_volumes(volumes, identity, to, output(as_json)))
+    offline.run(offline.import_volumes(volumes, identity, to, sink))

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwctl.commands.features.compliance.frameworks import TEST_SECONDS, agree_to
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwd.base.errors import NotFound
 from dwd.base.formats.compliance import Framework
@@ -18,7 +18,6 @@ from dwd.base.quantities import parse_duration
 from dwd.base.units import first_few, format_period, format_time
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import classes_pb2
 
 app = typer.Typer()
@@ -42,6 +41,8 @@ ProposalArgument = Annotated[
 
 @app.command(epilog="Example: dwctl compliance classify charts phi --prefix patients/")
 def classify(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket.")],
     data_class: Annotated[str, typer.Argument(metavar="CLASS", help=f"One of {CLASSES}; none takes the label away.")],
     prefix: Annotated[str, typer.Option(help="Only the keys that begin so.")] = "",
@@ -52,101 +53,91 @@ def classify(
     reason: Reason = "",
     enforce: EnforceFlag = True,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Give a bucket, a prefix or a tag a class. Every access to phi and pci is audited."""
-    with admin(context) as client:
-        label = client.classes_pb.ClassLabel(data_class=data_class, prefix=prefix, tag=tag)
-        request = client.classes_pb.ClassifyRequest(bucket=bucket, label=label, lower=lower, reason=reason)
-        with _classifying(client, request, enforce=enforce, yes=yes, as_json=as_json):
-            changes = client.change(client.classes.Classify, request)
-    _show_changes(changes, as_json=as_json)
+    label = client.classes_pb.ClassLabel(data_class=data_class, prefix=prefix, tag=tag)
+    request = client.classes_pb.ClassifyRequest(bucket=bucket, label=label, lower=lower, reason=reason)
+    with _classifying(client, sink, request, enforce=enforce, yes=yes):
+        changes = client.change(client.classes.Classify, request)
+    _show_changes(sink, changes)
 
 
 @app.command(epilog="Example: dwctl compliance classes charts")
 def classes(
+    client: Client,
+    sink: Output,
     bucket: Annotated[str, typer.Argument(help="Default: all buckets that have a label.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the labels of buckets, with the retention and the holds of each class."""
-    with admin(context) as client:
-        found = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
+    found = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
     rows = [row for one in found.buckets for row in _rows(one, one.bucket)]
     rows += [row for one in found.deleted_buckets for row in _rows(one, f"{one.bucket} (deleted)")]
     kept = {one.data_class for one in found.retentions} | {one.data_class for one in found.holds}
     labels = [client.classes_pb.ClassLabel(data_class=one) for one in sorted(kept)]
     cluster = client.classes_pb.BucketClasses(labels=labels, retentions=found.retentions, holds=found.holds)
-    _show([*rows, *_rows(cluster, "(all buckets)")], as_document(found), as_json=as_json)
+    _show(sink, [*rows, *_rows(cluster, "(all buckets)")], as_document(found))
 
 
 @app.command(epilog="Example: dwctl compliance retain phi 6y")
 def retain(
+    client: Client,
+    sink: Output,
     data_class: ClassArgument,
     period: Annotated[str, typer.Argument(help="From each write on: like 6y, 90d or 12h; or none.")],
     bucket: InBucket = "",
     shorten: Annotated[bool, typer.Option("--shorten", help="Allow less than before. Needs --reason.")] = False,
     reason: Reason = "",
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Keep every version of a class for a time. New versions get a compliance lock, which nobody can lift."""
     seconds = 0 if period == "none" else parse_duration(period)
-    with admin(context) as client:
-        request = client.classes_pb.SetClassRetentionRequest(
-            data_class=data_class, bucket=bucket, seconds=seconds, shorten=shorten, reason=reason
-        )
-        warning = f"nobody can delete {data_class} data that is written from now on for {period}" if seconds else ""
-        _agree(client, warning, yes=yes, retain=request)
-        _show_changes(client.change(client.classes.SetClassRetention, request), as_json=as_json)
+    request = client.classes_pb.SetClassRetentionRequest(
+        data_class=data_class, bucket=bucket, seconds=seconds, shorten=shorten, reason=reason
+    )
+    warning = f"nobody can delete {data_class} data that is written from now on for {period}" if seconds else ""
+    _agree(client, warning, yes=yes, retain=request)
+    _show_changes(sink, client.change(client.classes.SetClassRetention, request))
 
 
 @hold_app.command(epilog='Example: dwctl compliance hold place case-2031 phi --reason "Doe v. Clinic"')
 def place(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="A name for the hold, such as that of the case.")],
     data_class: ClassArgument,
     reason: Reason,
     bucket: InBucket = "",
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Keep every version of a class until the hold is released."""
-    with admin(context) as client:
-        request = client.classes_pb.PlaceLegalHoldRequest(
-            name=name, data_class=data_class, bucket=bucket, reason=reason
-        )
-        _agree(client, yes=yes, hold=request)
-        _show_changes(client.change(client.classes.PlaceLegalHold, request), as_json=as_json)
+    request = client.classes_pb.PlaceLegalHoldRequest(name=name, data_class=data_class, bucket=bucket, reason=reason)
+    _agree(client, yes=yes, hold=request)
+    _show_changes(sink, client.change(client.classes.PlaceLegalHold, request))
 
 
 @hold_app.command(epilog='Example: dwctl compliance hold release case-2031 --reason "settled"')
 def release(
+    client: Client,
+    sink: Output,
     name: Annotated[str, typer.Argument(help="The hold.")],
     reason: Reason,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Release a hold in all buckets. Lifecycle rules may then delete what it kept."""
     confirm(f"what {name} keeps can be deleted again, also by lifecycle rules. Release it?", yes=yes)
-    with admin(context) as client:
-        request = client.classes_pb.ReleaseLegalHoldRequest(name=name, reason=reason)
-        _show_changes(client.change(client.classes.ReleaseLegalHold, request), as_json=as_json)
+    request = client.classes_pb.ReleaseLegalHoldRequest(name=name, reason=reason)
+    _show_changes(sink, client.change(client.classes.ReleaseLegalHold, request))
 
 
 @proposal_app.command("list", epilog="Example: dwctl compliance proposal list")
 def list_proposals(
+    client: Client,
+    sink: Output,
     dismissed: Annotated[bool, typer.Option("--dismissed", help="Also those that were dismissed.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List what the detectors propose. The setting classes.detect_percent turns them on."""
-    with admin(context) as client:
-        request = client.classes_pb.ListClassProposalsRequest(dismissed=dismissed)
-        found = client.ask(client.classes.ListClassProposals, request)
+    request = client.classes_pb.ListClassProposalsRequest(dismissed=dismissed)
+    found = client.ask(client.classes.ListClassProposals, request)
     columns = (
         "proposal",
         "bucket",
@@ -168,45 +159,37 @@ def list_proposals(
         )
         for one in found.proposals
     ]
-    output(as_json).table(table("proposals", columns, rows), as_document(found))
+    sink.table(table("proposals", columns, rows), as_document(found))
 
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal accept p5f0c81d2e4")
 def accept(
-    name: ProposalArgument,
-    enforce: EnforceFlag = True,
-    yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, name: ProposalArgument, enforce: EnforceFlag = True, yes: YesFlag = False
 ) -> None:
     """Give the proposed class to the proposed prefix."""
-    with admin(context) as client:
-        pb = client.classes_pb
-        known = client.ask(client.classes.ListClassProposals, pb.ListClassProposalsRequest(dismissed=True)).proposals
-        if (found := next((one for one in known if one.name == name), None)) is None:
-            hint = "see `dwctl compliance proposal list`"
-            raise NotFound("classification.no_such_proposal", f"there is no proposal {name!r}", hint=hint)
-        label = pb.ClassLabel(data_class=found.data_class, prefix=found.prefix)
-        with _classifying(
-            client, pb.ClassifyRequest(bucket=found.bucket, label=label), enforce=enforce, yes=yes, as_json=as_json
-        ):
-            changes = client.change(
-                client.classes.DecideClassProposal, pb.DecideClassProposalRequest(name=name, accept=True)
-            )
-    _show_changes(changes, as_json=as_json)
+    pb = client.classes_pb
+    known = client.ask(client.classes.ListClassProposals, pb.ListClassProposalsRequest(dismissed=True)).proposals
+    if (found := next((one for one in known if one.name == name), None)) is None:
+        hint = "see `dwctl compliance proposal list`"
+        raise NotFound("classification.no_such_proposal", f"there is no proposal {name!r}", hint=hint)
+    label = pb.ClassLabel(data_class=found.data_class, prefix=found.prefix)
+    with _classifying(client, sink, pb.ClassifyRequest(bucket=found.bucket, label=label), enforce=enforce, yes=yes):
+        changes = client.change(
+            client.classes.DecideClassProposal, pb.DecideClassProposalRequest(name=name, accept=True)
+        )
+    _show_changes(sink, changes)
 
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal dismiss p5f0c81d2e4")
-def dismiss(name: ProposalArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
     """Decide against a proposal. It is not made again."""
-    with admin(context) as client:
-        client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
-    output(as_json).value({"name": name, "dismissed": True}, f"dismissed {name}")
+    client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
+    sink.value({"name": name, "dismissed": True}, f"dismissed {name}")
 
 
 @contextmanager
 def _classifying(
-    client: AdminClient, asked: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool, as_json: bool
+    client: Client, sink: Output, asked: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
 ) -> Iterator[None]:
     """Asks all questions before the block gives the class. After it, enables the framework that the class calls for."""
     _agree(client, yes=yes, classify=asked)
@@ -215,7 +198,7 @@ def _classifying(
         yield
         return
     request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=asked.bucket, reason="classified")
-    plan, sink = client.ask(client.compliance.PlanFramework, request), output(as_json)
+    plan = client.ask(client.compliance.PlanFramework, request)
     agree_to(plan, sink, yes=yes)
     yield
     if not plan.enabled:
@@ -224,7 +207,7 @@ def _classifying(
         sink.note(f"{plan.title} is enabled; `dwctl compliance status` shows how its checks stand")
 
 
-def _agree(client: AdminClient, warning: str = "", *, yes: bool, **change: Any) -> None:
+def _agree(client: Client, warning: str = "", *, yes: bool, **change: Any) -> None:
     """Asks before what cannot be taken back."""
     plan = client.ask(client.classes.PlanClassChange, client.classes_pb.PlanClassChangeRequest(**change))
     locking = f"{first_few(plan.gain_lock)} will keep versions and have object lock for good" if plan.gain_lock else ""
@@ -232,17 +215,17 @@ def _agree(client: AdminClient, warning: str = "", *, yes: bool, **change: Any) 
         confirm(f"{'; '.join(filter(None, (warning, locking)))}. Go on?", yes=yes)
 
 
-def _show_changes(changes: classes_pb2.ClassChanges, *, as_json: bool) -> None:
-    _show([row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes), as_json=as_json)
+def _show_changes(sink: Output, changes: classes_pb2.ClassChanges) -> None:
+    _show(sink, [row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes))
     if changes.gain_lock:
-        output(as_json).note(f"versioning and object lock are now on in {first_few(changes.gain_lock)}")
+        sink.note(f"versioning and object lock are now on in {first_few(changes.gain_lock)}")
     for warning in changes.warnings:
-        output(as_json).note(f"warning: {warning}")
+        sink.note(f"warning: {warning}")
 
 
-def _show(rows: list[tuple[str, ...]], document: dict[str, Any], *, as_json: bool) -> None:
+def _show(sink: Output, rows: list[tuple[str, ...]], document: dict[str, Any]) -> None:
     columns = ("bucket", "class", "prefix", "tag", "retention", "holds")
-    output(as_json).table(table("labels", columns, rows), document)
+    sink.table(table("labels", columns, rows), document)
 
 
 def _rows(bucket: classes_pb2.BucketClasses, name: str) -> Iterator[tuple[str, ...]]:

@@ -11,7 +11,8 @@ import typer
 
 from dwctl.commands.features.compliance.period import FromOption, ToOption, period
 from dwctl.files import blaming, replacing
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, NotFound
@@ -29,6 +30,7 @@ BucketOption = Annotated[str, typer.Option(help="One bucket, in place of whereve
 
 @app.command(epilog="Example: dwctl compliance controls hipaa --checked; dwctl compliance controls iso27001 A.8.13")
 def controls(
+    sink: Output,
     framework: Annotated[
         Framework | None, typer.Argument(help="Without one, the controls of each are counted.")
     ] = None,
@@ -36,10 +38,8 @@ def controls(
     bucket: BucketOption = "",
     checked: Annotated[bool, typer.Option("--checked", help="Only the controls that dwd has a check for.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the controls of a framework with their states, or show one with its checks and evidence."""
-    sink = output(as_json)
     with admin(context) as client:
         request = client.attestation_pb.ListControlsRequest(framework=framework, bucket=bucket)
         found = client.ask(client.attestation.ListControls, request)
@@ -56,7 +56,7 @@ def controls(
         hint = f"see `dwctl compliance controls {framework}`"
         raise NotFound("compliance.no_control", f"{framework.label} has no control {paragraph[:40]!r}", hint=hint)
     if paragraph:
-        sink.value(as_document(found), "\n\n".join("\n".join(_story(one, whole)) for one in whole.controls))
+        sink.value(as_document(found), "\n\n".join("\n".join(_explanation_lines(one, whole)) for one in whole.controls))
     else:
         sink.table(_controls_table(whole), as_document(found))
         sink.note(f"the scope is {whole.scope}; a state covers only dwd's part of a control")
@@ -64,6 +64,7 @@ def controls(
 
 @app.command(epilog="Example: dwctl compliance report soc2 --from 2026-01-01 --to 2026-06-30 --pdf soc2.pdf")
 def report(
+    sink: Output,
     framework: Annotated[Framework, typer.Argument(help="The framework.")],
     since: FromOption = "",
     until: ToOption = "",
@@ -73,10 +74,9 @@ def report(
         list[Path] | None, typer.Option("--out", help="Write it to a signed .pdf, .html or .json file; repeatable.")
     ] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Report how every control fared over a period. It is input for an assessor, and no attestation."""
-    sink, times = output(as_json), period(since, until)
+    times = period(since, until)
     files = {path: path.suffix.lower().removeprefix(".") for path in out or ()} | ({pdf: "pdf"} if pdf else {})
     if not FORMS.keys() >= set(files.values()):
         hint = "rename the file"
@@ -92,7 +92,7 @@ def report(
     found = reply.report
     tables = [_period_table(found.assessment), *filter(lambda one: one.rows, [_exceptions_table(found.assessment)])]
     lines = [*_heading(found), *(f"wrote {path}" for path in files)]
-    sink.page(lines, tables if as_json or not files else (), as_document(found))
+    sink.page(lines, tables if sink.as_json or not files else (), as_document(found))
 
 
 def _is_named(control: pb.Control, paragraph: str) -> bool:
@@ -133,7 +133,7 @@ def _controls_table(whole: pb.Assessment) -> Table:
     return table("controls", columns, rows)
 
 
-def _story(one: pb.ControlAssessment, whole: pb.Assessment) -> Iterator[str]:
+def _explanation_lines(one: pb.ControlAssessment, whole: pb.Assessment) -> Iterator[str]:
     control = one.control
     yield f"{control.paragraph} {control.title}" + (f" ({control.kind})" if control.kind else "")
     yield control.text

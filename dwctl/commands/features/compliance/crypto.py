@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 
 if TYPE_CHECKING:
@@ -17,20 +18,19 @@ app = typer.Typer()
 
 
 @app.command(epilog="Example: dwctl compliance crypto")
-def crypto(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def crypto(client: Client, sink: Output) -> None:
     """Show the allowed algorithms, the ages of keys, and which library runs in a FIPS provider."""
-    with admin(context) as client:
-        found = client.ask(client.classes.GetCrypto, client.classes_pb.GetCryptoRequest())
+    found = client.ask(client.classes.GetCrypto, client.classes_pb.GetCryptoRequest())
     libraries = table(
         "libraries",
         ("library", "FIPS provider", "version", Column(name="serves", rank=1)),
-        [(one.name, _yes(said=one.in_fips_provider), one.version, one.serves) for one in found.libraries],
+        [(one.name, _yes(one.in_fips_provider), one.version, one.serves) for one in found.libraries],
     )
     algorithms = table(
         "algorithms",
         ("algorithm", "FIPS approves", "for security", "library", Column(name="use", rank=1)),
         [
-            (one.name, _yes(said=one.fips_approved), _yes(said=one.protects), ", ".join(one.libraries), one.use)
+            (one.name, _yes(one.fips_approved), _yes(one.protects), ", ".join(one.libraries), one.use)
             for one in found.algorithms
         ],
     )
@@ -42,7 +42,6 @@ def crypto(context: ContextOption = None, as_json: JsonFlag = False) -> None:
             for one in found.ages
         ],
     )
-    sink = output(as_json)
     sink.page(_sentences(found), (libraries, algorithms, ages), as_document(found))
     sink.note("the days of a key are its age; those of a certificate are how long it is valid")
 
@@ -60,5 +59,5 @@ def _sentences(found: classes_pb2.CryptoStanding) -> Iterator[str]:
     yield f"TLS is {found.tls_version_min} or later, with forward secrecy and authenticated encryption only."
 
 
-def _yes(*, said: bool) -> str:
-    return "yes" if said else "no"
+def _yes(value: bool) -> str:
+    return "yes" if value else "no"

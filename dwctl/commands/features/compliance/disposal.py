@@ -8,8 +8,9 @@ from typing import Annotated
 import typer
 
 from dwctl.files import blaming, write_whole
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.jobs import JobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
 from dwd.base.units import counted, format_bytes, format_time
 
@@ -20,30 +21,24 @@ app.add_typer(certificate_app, name="certificate")
 
 @app.command(epilog='Example: dwctl compliance dispose charts --class phi --prefix 2019/ --reason "retention ended"')
 def dispose(
+    client: Client,
+    sink: Output,
+    flags: JobFlags,
     bucket: Annotated[str, typer.Argument(help="The bucket.")],
     reason: Annotated[str, typer.Option(help="Why. The certificate and the audit trail keep it.")],
     data_class: Annotated[str, typer.Option("--class", help="Only objects whose strictest class this is.")] = "",
     prefix: Annotated[str, typer.Option(help="Only the keys that begin so.")] = "",
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Delete data for good, prove that it is gone, and get a signed certificate. What must be kept stays."""
     given = {"bucket": bucket, "class": data_class, "prefix": prefix, "reason": reason}
     arguments = {name: value for name, value in given.items() if value}
-    with admin(context) as client:
-        run_job(
-            client, "class.dispose", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=bucket
-        )
+    run_job(client, sink, "class.dispose", arguments, flags, destroys=bucket)
 
 
 @certificate_app.command("list", epilog="Example: dwctl compliance certificate list")
-def list_certificates(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_certificates(client: Client, sink: Output) -> None:
     """List the certificates of disposal, the newest first."""
-    with admin(context) as client:
-        found = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
+    found = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
     columns = ("job", "issued", "bucket", Column(name="prefix", rank=1), "class", "versions", "complete")
     rows = [
         (
@@ -57,15 +52,15 @@ def list_certificates(context: ContextOption = None, as_json: JsonFlag = False) 
         )
         for one in found.disposals
     ]
-    output(as_json).table(table("certificates", columns, rows), as_document(found))
+    sink.table(table("certificates", columns, rows), as_document(found))
 
 
 @certificate_app.command(epilog="Example: dwctl compliance certificate show j142 --out j142.json")
 def show(
+    sink: Output,
     job: Annotated[str, typer.Argument(help="The job that disposed of the data.")],
     out: Annotated[Path | None, typer.Option(help="Write the signed file, for `dwctl compliance verify`.")] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show what a disposal has proven, and what remains of the data."""
     with admin(context) as client:
@@ -85,4 +80,4 @@ def show(
         "remains:",
         *(f"  {one}" for one in found.remains),
     ]
-    output(as_json).value(as_document(found), "\n".join(lines))
+    sink.value(as_document(found), "\n".join(lines))

@@ -12,7 +12,8 @@ import typer
 from dwctl.commands.features.audit.verify import pinned_key
 from dwctl.commands.features.compliance.period import FromOption, ToOption, period
 from dwctl.files import blaming, replacing
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin
 from dwctl.text import when
 from dwd.base.errors import Corrupt
 from dwd.base.escaping import shell_word
@@ -26,6 +27,7 @@ REPORT_BYTES_MAX = 32 * MIB
 
 @app.command(epilog="Example: dwctl compliance evidence evidence.zip --from 2026-01-01 --to 2026-06-30")
 def evidence(
+    sink: Output,
     file: Annotated[Path, typer.Argument(help="The zip file to write.")],
     since: FromOption = "",
     until: ToOption = "",
@@ -33,10 +35,9 @@ def evidence(
         list[Framework] | None, typer.Option(help="Report on this framework only; repeatable.")
     ] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Write a signed package of the audit trail, the reports and all other evidence of a period."""
-    sink, times, size = output(as_json), period(since, until), 0
+    times, size = period(since, until), 0
     with admin(context) as client, blaming(file), replacing(file, mode=0o600) as stream, sink.progress() as progress:
         request = client.attestation_pb.ExportEvidenceRequest(frameworks=framework, **times)
         task = progress.add_task(file.name, total=None)
@@ -51,9 +52,9 @@ def evidence(
 
 @app.command(epilog="Example: dwctl compliance verify evidence.zip --key audit.key")
 def verify(
+    sink: Output,
     file: Annotated[Path, typer.Argument(help="An evidence package, or a signed report in any format.")],
     key: Annotated[str, typer.Option(help="What `dwctl audit key` shows, or a file of it. Never take it from FILE.")],
-    as_json: JsonFlag = False,
 ) -> None:
     """Verify an evidence package or a report against a public key. No cluster is needed."""
     public = pinned_key(key)
@@ -61,7 +62,7 @@ def verify(
         is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
         stream.seek(0)
         document, lines = _package(stream, public) if is_package else _report(stream, public)
-    output(as_json).value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
+    sink.value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
 
 
 def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
@@ -69,11 +70,11 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     from dwd.base.formats.audit import verifier
     from dwd.base.signatures import is_signed
 
-    told: list[str] = []
+    details: list[str] = []
 
     def trail(chunks: Iterator[bytes]) -> None:
         try:
-            told.extend(verifier.verify(chunks, key).lines())
+            details.extend(verifier.verify(chunks, key).lines())
         except verifier.Broken as broken:
             raise Corrupt("evidence.trail", f"the audit trail is broken: {broken}", hint="do not rely on it") from None
 
@@ -82,7 +83,7 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     lines = [
         f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
         f"made at {when(origin['made_unix_ms'])} for {origin['by']}",
-        *(f"trail: {line}" for line in told),
+        *(f"trail: {line}" for line in details),
     ]
     return {"origin": origin, "period": times, "members": count}, lines
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.output import Output, confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError
@@ -32,83 +32,75 @@ ReasonOption = Annotated[str, typer.Option(help="Why; the history of the setting
 
 @app.command(epilog="Example: dwctl compliance enable hipaa --bucket phi")
 def enable(
+    client: Client,
+    sink: Output,
     framework: FrameworkArgument,
     bucket: ScopeOption = "",
     reason: ReasonOption = "",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what would be refused, and change nothing.")] = False,
     yes: YesFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Refuse what a framework forbids. Says first what that is and what is missing, and tests it afterwards."""
-    sink = output(as_json)
-    with admin(context) as client:
-        request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
-        plan = client.ask(client.compliance.PlanFramework, request)
-        if dry_run:
-            sink.value(as_document(plan), "\n".join((*_plan_lines(plan), "dry run: nothing was changed")))
-            return
-        agree_to(plan, sink, yes=yes)
-        found = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
+    request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
+    plan = client.ask(client.compliance.PlanFramework, request)
+    if dry_run:
+        sink.value(as_document(plan), "\n".join((*_plan_lines(plan), "dry run: nothing was changed")))
+        return
+    agree_to(plan, sink, yes=yes)
+    found = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
     _show(sink, found, f"{plan.title} is enabled")
 
 
 @app.command(epilog='Example: dwctl compliance disable hipaa --bucket phi --reason "holds test data only"')
 def disable(
+    sink: Output,
     framework: FrameworkArgument,
     bucket: ScopeOption = "",
     reason: ReasonOption = "",
     yes: YesFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Stop enforcing a framework. Its history stays, and reports show the time as not assessed."""
     with admin(context) as client:
         confirm(f"Stop enforcing {framework.label} for {bucket or 'the cluster'}?", yes=yes)
         request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
         done = client.change(client.compliance.DisableFramework, request)
-    output(as_json).value(as_document(done), f"{done.title} is disabled")
+    sink.value(as_document(done), f"{done.title} is disabled")
 
 
 @app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi --proofs")
 def status(
-    framework: AnyFramework = None,
-    bucket: AnyBucket = "",
-    proofs: ProofsFlag = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, framework: AnyFramework = None, bucket: AnyBucket = "", proofs: ProofsFlag = False
 ) -> None:
     """Show which checks are violated, not assessed or enforced, and since when."""
-    with admin(context) as client:
-        request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
-        found = client.ask(client.compliance.GetComplianceStatus, request)
-    _show(output(as_json), found, proofs=proofs)
+    request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
+    found = client.ask(client.compliance.GetComplianceStatus, request)
+    _show(sink, found, proofs=proofs)
 
 
 @app.command("test", epilog="Example: dwctl compliance test hipaa")
 def run_tests(
+    sink: Output,
     framework: AnyFramework = None,
     bucket: AnyBucket = "",
     proofs: ProofsFlag = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Run the self-tests now: each tries what a check forbids. Exits with 1 if a check is violated."""
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         found = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
-    _show(output(as_json), found, proofs=proofs)
+    _show(sink, found, proofs=proofs)
     if violated := sum(one.state == State.VIOLATED for one in found.checks):
         raise DwError("compliance.violated", f"violated: {counted(violated, 'check')}", hint="mend it, and test again")
 
 
 @app.command("sign-in", epilog="Example: dwctl compliance sign-in")
-def sign_in(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def sign_in(client: Client, sink: Output) -> None:
     """Begin a new session, after yours has ended for being idle."""
-    with admin(context) as client:
-        done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
+    done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
     text = f"{done.who} is signed in; the session ends after {format_period(done.idle_seconds)} without use"
-    output(as_json).value(as_document(done), text)
+    sink.value(as_document(done), text)
 
 
 def agree_to(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.instants import parse_time
@@ -27,70 +28,65 @@ NoteOption = Annotated[str, typer.Option(help="A line for the time line. It can 
 
 @app.command("open", epilog='Example: dwctl incident open --alert a12; dwctl incident open "A key has leaked"')
 def open_(
+    client: Client,
+    sink: Output,
     title: Annotated[str, typer.Argument(help="Default: that of the first alert.")] = "",
     alerts: AlertOption = None,
     severity: SeverityOption = "",
     owner: OwnerOption = "",
     note: NoteOption = "",
     began: Annotated[str, typer.Option(help="When it began, like 2h or 2026-03-01T22:00Z.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Open an incident. Alerts give it a title, a severity and a beginning."""
     began_ms = parse_time(began, now_unix_ms()) if began else 0
-    with admin(context) as client:
-        request = client.incidents_pb.OpenIncidentRequest(
-            title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms
-        )
-        made = client.change(client.incidents.OpenIncident, request)
-    output(as_json).value(as_document(made), _line(made))
+    request = client.incidents_pb.OpenIncidentRequest(
+        title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms
+    )
+    made = client.change(client.incidents.OpenIncident, request)
+    sink.value(as_document(made), _line(made))
 
 
 @app.command(epilog='Example: dwctl incident update i7 --status contained --note "the key is disabled"')
 def update(
+    client: Client,
+    sink: Output,
     incident: IncidentArgument,
     note: NoteOption = "",
     status: Annotated[str, typer.Option(help="open or contained.")] = "",
     severity: SeverityOption = "",
     owner: OwnerOption = "",
     alerts: AlertOption = None,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Add a note to an open incident, or change it."""
-    with admin(context) as client:
-        request = client.incidents_pb.UpdateIncidentRequest(
-            id=incident, note=note, status=status, severity=severity, owner=owner, alerts=alerts
-        )
-        made = client.change(client.incidents.UpdateIncident, request)
-    output(as_json).value(as_document(made), _line(made))
+    request = client.incidents_pb.UpdateIncidentRequest(
+        id=incident, note=note, status=status, severity=severity, owner=owner, alerts=alerts
+    )
+    made = client.change(client.incidents.UpdateIncident, request)
+    sink.value(as_document(made), _line(made))
 
 
 @app.command(epilog='Example: dwctl incident close i7 --cause "the key was in a public repository"')
 def close(
+    client: Client,
+    sink: Output,
     incident: IncidentArgument,
     cause: Annotated[str, typer.Option(help="Why it happened.")],
     note: NoteOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Close an incident with its cause. It cannot be changed afterwards."""
-    with admin(context) as client:
-        request = client.incidents_pb.CloseIncidentRequest(id=incident, cause=cause, note=note)
-        made = client.change(client.incidents.CloseIncident, request)
-    output(as_json).value(as_document(made), _line(made))
+    request = client.incidents_pb.CloseIncidentRequest(id=incident, cause=cause, note=note)
+    made = client.change(client.incidents.CloseIncident, request)
+    sink.value(as_document(made), _line(made))
 
 
 @app.command("list", epilog="Example: dwctl incident list --all")
 def list_(
+    client: Client,
+    sink: Output,
     everything: Annotated[bool, typer.Option("--all", help="List the closed ones too.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the incidents that are not closed, newest first."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
+    found = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
     columns = ("incident", "status", "severity", Column(name="began", rank=1), Column(name="owner", rank=2), "title")
     rows = (
         (one.id, one.status, one.severity, when(one.began_unix_ms), one.owner, one.title) for one in found.incidents
@@ -101,11 +97,9 @@ def list_(
 
 
 @app.command(epilog="Example: dwctl incident show i7")
-def show(incident: IncidentArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, incident: IncidentArgument) -> None:
     """Show an incident with its time line of notes and events."""
-    sink = output(as_json)
-    with admin(context) as client:
-        found = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
+    found = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
     one = found.incident
     facts = {"began": when(one.began_unix_ms), "owner": one.owner, "about": ", ".join(found.about), "cause": one.cause}
     lines = [_line(one), *(f"{name}: {value}" for name, value in facts.items() if value)]

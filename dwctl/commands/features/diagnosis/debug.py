@@ -12,7 +12,8 @@ import typer
 
 from dwctl.context import NodeEntry
 from dwctl.diagnosis import perf_page
-from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes
@@ -20,7 +21,6 @@ from dwd.base.short_ids import chosen_id
 from dwd.base.units import KIB, counted, format_bytes, natural
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwctl.diagnosis.archive import Archive
 
 app = typer.Typer(no_args_is_help=True)
@@ -40,18 +40,18 @@ class Part(StrEnum):
 
 @app.command(epilog="Example: dwctl debug bundle; dwctl debug bundle n3.tar.gz --node n3")
 def bundle(
+    sink: Output,
     file: Annotated[Path | None, typer.Argument(help="The file to make; default: dwd-bundle-TIME.tar.gz.")] = None,
     nodes: NodesOption = None,
     max_size: Annotated[str, typer.Option(help="The most that it may hold, before compression.")] = "128MiB",
     redact: Annotated[bool, typer.Option("--redact/--no-redact", help="Take out what looks like a secret.")] = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Collect status, logs, metrics and stacks of all nodes in one file. What could not be had is listed."""
     from dwctl.diagnosis.archive import new_archive
     from dwctl.diagnosis.collector import Collector
 
-    sink, bytes_max = output(as_json), parse_bytes(max_size)
+    bytes_max = parse_bytes(max_size)
     if bytes_max < BUNDLE_BYTES_MIN:
         raise InvalidArgument("bundle.too_small", f"nothing fits into {max_size}", hint="allow 64KiB or more")
     path = file or Path(time.strftime("dwd-bundle-%Y%m%d-%H%M%S.tar.gz", time.gmtime()))
@@ -82,16 +82,15 @@ def _written(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str
 
 @app.command(epilog="Example: dwctl debug perf; dwctl debug perf --node n2 --only disk")
 def perf(
+    sink: Output,
     nodes: NodesOption = None,
     only: Annotated[list[Part] | None, typer.Option(help="Only this part; may be repeated.")] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Measure disk, network, codec and commit on each node, beside what is normal.
 
     It loads one node at a time, for a few seconds. Exits 1 if something could not be measured.
     """
-    sink = output(as_json)
     found: list[perf_page.Measured] = []
     with admin(context) as client, sink.progress(unit="parts") as bar:
         work = [(node, part) for node in _chosen(client, nodes) for part in Part if not only or part in only]
@@ -106,7 +105,7 @@ def perf(
         raise typer.Exit(Exit.FAILED)
 
 
-def _measured(client: AdminClient, node: NodeEntry, part: Part) -> perf_page.Measured:
+def _measured(client: Client, node: NodeEntry, part: Part) -> perf_page.Measured:
     request = client.diagnosis_pb.MeasurePartRequest(node=node.id, part=part)
     try:
         reply = client.ask(client.diagnosis.MeasurePart, request, seconds=MEASURE_SECONDS)
@@ -117,11 +116,11 @@ def _measured(client: AdminClient, node: NodeEntry, part: Part) -> perf_page.Mea
     return perf_page.Measured(node=node.name, part=part, reply=reply)
 
 
-def _chosen(client: AdminClient, wanted: Sequence[str] | None) -> list[NodeEntry]:
+def _chosen(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
     """Returns the nodes by name. Where the cluster cannot list them, the context does. Raises NotFound."""
     try:
-        told = cluster_status(client).nodes
-        known = [NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in told]
+        reported = cluster_status(client).nodes
+        known = [NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in reported]
     except (Unavailable, DeadlineExceeded):
         known = [node for node in (client.cluster.nodes if client.cluster else ()) if node.id]
         if not known:

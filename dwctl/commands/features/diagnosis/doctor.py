@@ -9,7 +9,8 @@ from typing import Annotated
 import typer
 
 from dwctl.diagnosis import doctor_page
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.terminal import width_of
 from dwd.base.exits import Exit
 
@@ -19,13 +20,12 @@ PIPE_COLUMNS = 10_000
 
 
 def doctor(
+    sink: Output,
     everything: Annotated[bool, typer.Option("--all", help="List every check and every finding.")] = False,
     skip: Annotated[list[str] | None, typer.Option(help="Leave this check out; may be repeated.")] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Check the set-up for likely faults. Exits 1 on a warning or worse, or if facts were missing."""
-    sink = output(as_json)
     with admin(context) as client, sink.steps() if sink.on_terminal else nullcontext(str) as step:
         step("asking every node")
         found = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))

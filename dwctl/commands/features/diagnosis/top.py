@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.live_view import follow
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, ContextOption, admin, as_document
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwctl.output import Output
     from dwctl.top.view import View
     from dwd.pb.admin.v1 import diagnosis_pb2
 
@@ -25,6 +24,7 @@ OVERVIEW_SECONDS = 6.0
 
 
 def top(
+    sink: Output,
     interval: Annotated[
         float, typer.Option(min=0.2, max=3600, help="Seconds between two looks; rates are means over them.")
     ] = INTERVAL_SECONDS,
@@ -32,13 +32,12 @@ def top(
     once: Annotated[bool, typer.Option("--once", help="Print one picture and end, as in a pipe.")] = False,
     since: Annotated[str, typer.Option(help="Sum up the history since then, like 3h or 7d, and end.")] = "",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Watch nodes, shards, traffic, healing, jobs, alerts and events. Press ? for the keys."""
     from dwctl.top import live
     from dwctl.top.view import View
 
-    sink, view = output(as_json), View(wanted=wanted)
+    view = View(wanted=wanted)
     if since:
         _print_past(sink, context, view, since)
     elif once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
@@ -47,7 +46,7 @@ def top(
         live.run(follow(lambda: admin(context), _overview, seconds=interval), view, interval)
 
 
-def _overview(client: AdminClient) -> diagnosis_pb2.Overview:
+def _overview(client: Client) -> diagnosis_pb2.Overview:
     return client.ask(client.diagnosis.GetOverview, client.diagnosis_pb.GetOverviewRequest(), seconds=OVERVIEW_SECONDS)
 
 

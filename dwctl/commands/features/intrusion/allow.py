@@ -7,7 +7,8 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.intrusion.attacks import SECONDS_MAX, Target
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
@@ -17,10 +18,9 @@ app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl security allow list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List who is on the allow-list."""
-    with admin(context) as client:
-        found = client.ask(client.monitor.ListAllowances, client.monitor_pb.ListAllowancesRequest())
+    found = client.ask(client.monitor.ListAllowances, client.monitor_pb.ListAllowancesRequest())
     columns = ("target", "detectors", "ends", Column(name="author", rank=2), Column(name="comment", rank=1))
     rows = (
         (
@@ -29,35 +29,31 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for one in found.allowances
     )
-    output(as_json).table(table("entries on the allow-list", columns, rows), as_document(found))
+    sink.table(table("entries on the allow-list", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl security allow add user/backup --detector listing_sweep --comment 'reads all'")
 def add(
+    client: Client,
+    sink: Output,
     target: Target,
     comment: Annotated[str, typer.Option(help="Why.")],
     detector: Annotated[list[str] | None, typer.Option(help="Only this detector; may be repeated.")] = None,
     duration: Annotated[str, typer.Option("--for", help="How long it lasts, like 2h; default: for ever.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Have detectors leave a caller or a place alone. Their lockouts do not hold for it meanwhile."""
     seconds = min(parse_duration(duration), SECONDS_MAX) if duration else 0
     if duration and not seconds:
         raise InvalidArgument("security.duration", "an entry cannot last no time", hint="leave --for out for no end")
-    with admin(context) as client:
-        request = client.monitor_pb.AddAllowanceRequest(
-            target=target, detectors=detector, seconds=seconds, comment=comment
-        )
-        made = client.change(client.monitor.AddAllowance, request)
+    request = client.monitor_pb.AddAllowanceRequest(target=target, detectors=detector, seconds=seconds, comment=comment)
+    made = client.change(client.monitor.AddAllowance, request)
     end = f" until {when(made.until_unix_ms)}" if made.until_unix_ms else ""
     by = ", ".join(made.detectors) or "all detectors"
-    output(as_json).value(as_document(made), f"{made.target} is left alone by {by}{end}")
+    sink.value(as_document(made), f"{made.target} is left alone by {by}{end}")
 
 
 @app.command(epilog="Example: dwctl security allow remove user/backup")
-def remove(target: Target, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def remove(client: Client, sink: Output, target: Target) -> None:
     """Take a caller or a place off the allow-list."""
-    with admin(context) as client:
-        gone = client.change(client.monitor.RemoveAllowance, client.monitor_pb.RemoveAllowanceRequest(target=target))
-    output(as_json).value(as_document(gone), f"{gone.target} is watched again")
+    gone = client.change(client.monitor.RemoveAllowance, client.monitor_pb.RemoveAllowanceRequest(target=target))
+    sink.value(as_document(gone), f"{gone.target} is watched again")

@@ -8,7 +8,8 @@ import typer
 
 from dwctl.commands.features.audit.filters import Since
 from dwctl.credentials import now_unix_ms
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.instants import parse_since
@@ -24,10 +25,9 @@ app = typer.Typer()
 
 
 @app.command(epilog="Example: dwctl security status")
-def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(client: Client, sink: Output) -> None:
     """Show what is watched for, and from where sign-ins fail."""
-    with admin(context) as client:
-        found = client.ask(client.monitor.GetSecurityStatus, client.monitor_pb.GetSecurityStatusRequest())
+    found = client.ask(client.monitor.GetSecurityStatus, client.monitor_pb.GetSecurityStatusRequest())
     if not found.watching:
         lines = [f"Attacks are not watched for: {found.why_not}."]
     elif found.why_not:
@@ -47,47 +47,43 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     if found.failing:
         failing = ((one.address, f"{one.failures:,}") for one in found.failing)
         tables.append(table("addresses", ("address", Column(name="failures in an hour", is_number=True)), failing))
-    sink = output(as_json)
     sink.page(lines, tables, as_document(found))
     sink.note("auto: lock out or slow down a caller from a new network, else alert; note: only record it in the trail")
 
 
 @app.command(epilog="Example: dwctl security events --since 7d --detector brute_force")
 def events(
+    client: Client,
+    sink: Output,
     since: Since = "1d",
     detector: Annotated[str, typer.Option(help="Only the findings of this detector.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=1_000, help="The newest so many.")] = 100,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the attacks that were seen, from the audit trail, and what was done about each."""
     now_ms = now_unix_ms()
     seconds = min(max(1, (now_ms - parse_since(since, now_ms)) // 1000), SECONDS_MAX)
-    with admin(context) as client:
-        request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
-        found = client.ask(client.monitor.ListSecurityEvents, request)
+    request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
+    found = client.ask(client.monitor.ListSecurityEvents, request)
     columns = ("time", "detector", "answer", "subject", Column(name="seen", rank=1), Column(name="bucket", rank=2))
     rows = ((when(one.unix_ms), one.detector, one.answer, one.subject, one.seen, one.bucket) for one in found.events)
-    out = output(as_json)
+    out = sink
     out.table(table("findings", columns, rows), as_document(found))
     if found.more:
         out.note("there may be earlier ones: raise --limit")
 
 
 @app.command(epilog="Example: dwctl security lockouts")
-def lockouts(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def lockouts(client: Client, sink: Output) -> None:
     """List the keys that are locked out or slowed down, and the addresses that are blocked."""
-    with admin(context) as client:
-        found = client.ask(client.monitor.ListLockouts, client.monitor_pb.ListLockoutsRequest())
-    output(as_json).table(_lockouts(found), as_document(found))
+    found = client.ask(client.monitor.ListLockouts, client.monitor_pb.ListLockoutsRequest())
+    sink.table(_lockouts(found), as_document(found))
 
 
 @app.command(epilog="Example: dwctl security unlock user/ann")
-def unlock(target: Target, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def unlock(client: Client, sink: Output, target: Target) -> None:
     """End the lockouts of a key, an account or a place now. New failures bring them back."""
-    with admin(context) as client:
-        ended = client.change(client.monitor.Unlock, client.monitor_pb.UnlockRequest(target=target))
-    output(as_json).value(as_document(ended), f"ended {counted(len(ended.lockouts), 'lockout')} of {target}")
+    ended = client.change(client.monitor.Unlock, client.monitor_pb.UnlockRequest(target=target))
+    sink.value(as_document(ended), f"ended {counted(len(ended.lockouts), 'lockout')} of {target}")
 
 
 def _lockouts(found: monitor_pb2.LockoutsReply) -> Table:

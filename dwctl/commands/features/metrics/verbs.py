@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -11,7 +12,7 @@ import typer
 from dwctl.commands.features.metrics.figures import exact, figure, step_for
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
-from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.terminal import has_colours, width_of
 from dwctl.text import when
@@ -21,7 +22,6 @@ from dwd.base.quantities import parse_duration
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import metrics_pb2
 
 app = typer.Typer()
@@ -33,87 +33,83 @@ _MATCHER = re.compile(r"(\w+)(=~|!~|!=|=)(.*)", re.DOTALL)
 _PERCENTILE = re.compile(r"p(\d{1,2}(?:\.\d+)?)")
 
 MetricArgument = Annotated[str, typer.Argument(help="The metric, like gateway.requests.")]
-ReadOption = Annotated[
-    str,
-    typer.Option(
-        help="Of a gauge: value, min, mean, max. Of a counter: rate, increase. "
-        "Of a histogram: p99, another percentile, mean, rate, increase. The first is the default."
-    ),
-]
-WhereOption = Annotated[
-    list[str] | None, typer.Option(help="Only series like node=n1, status!=200 or status=~5..; repeatable.")
-]
-ByOption = Annotated[list[str] | None, typer.Option(help="A series for each value of this label; repeatable.")]
-CombineOption = Annotated[str, typer.Option(help="How the other series become one: sum, max, min or mean.")]
-WindowOption = Annotated[str, typer.Option(help="The time that each point sums up, like 5m; default: the step.")]
 StepOption = Annotated[str, typer.Option(help="The time between two points, like 1m.")]
 UntilOption = Annotated[str, typer.Option(help="End then, like 2h or 2026-03-01T22:00Z.")]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """Which series of a metric are read, and how."""
+
+    read: Annotated[
+        str,
+        typer.Option(
+            help="Of a gauge: value, min, mean, max. Of a counter: rate, increase. "
+            "Of a histogram: p99, another percentile, mean, rate, increase. The first is the default."
+        ),
+    ] = ""
+    where: Annotated[
+        list[str] | None, typer.Option(help="Only series like node=n1, status!=200 or status=~5..; repeatable.")
+    ] = None
+    by: Annotated[list[str] | None, typer.Option(help="A series for each value of this label; repeatable.")] = None
+    combine: Annotated[str, typer.Option(help="How the other series become one: sum, max, min or mean.")] = "sum"
+    window: Annotated[str, typer.Option(help="The time that each point sums up, like 5m; default: the step.")] = ""
+
+
 @app.command("list", epilog="Example: dwctl metrics list; dwctl metrics list raft")
 def list_(
+    client: Client,
+    sink: Output,
     text: Annotated[str, typer.Argument(help="Only metrics with this in their name or meaning.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the metrics that the nodes record."""
-    with admin(context) as client:
-        found = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
+    found = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
     columns = ("metric", Column(name="kind", rank=1), Column(name="unit", rank=3), Column(name="labels", rank=2))
     rows = ((m.name, m.kind, m.unit, " ".join(m.labels) or "-", m.description) for m in found.metrics)
-    output(as_json).table(table("metrics", (*columns, "meaning"), rows), as_document(found))
+    sink.table(table("metrics", (*columns, "meaning"), rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl metrics query gateway.requests --by status --window 5m")
 def query(
+    client: Client,
+    sink: Output,
     metric: MetricArgument,
-    read: ReadOption = "",
-    where: WhereOption = None,
-    by: ByOption = None,
-    combine: CombineOption = "sum",
-    window: WindowOption = "",
+    selection: Selection = Selection(),
     since: Annotated[str, typer.Option(help="Points from then on, like 3h; default: only the last.")] = "",
     until: UntilOption = "",
     step: StepOption = "",
     promql: Annotated[bool, typer.Option("--promql", help="Print how to ask Prometheus the same.")] = False,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the values of a metric, from the history of all nodes."""
-    sink, span = output(as_json), _span(since, until, step, TABLE_POINTS)
-    with admin(context) as client:
-        found = _ask(client, _query(client, metric, read, where, by, combine, window), span)
+    span = _span(since, until, step, TABLE_POINTS)
+    found = _ask(client, _query(client, metric, selection), span)
     if promql:
         sink.value(as_document(found), found.results[0].promql)
         return
     sink.table(_values(found, for_people=sink.on_terminal), as_document(found))
-    if where and not found.results[0].series:
+    if selection.where and not found.results[0].series:
         sink.note("no series fits --where: --by LABEL shows the values that a label has")
     note_unreachable(sink, found)
 
 
 @app.command(epilog="Example: dwctl metrics graph gateway.request.duration --by node --since 3h")
 def graph(
+    sink: Output,
     metric: MetricArgument,
-    read: ReadOption = "",
-    where: WhereOption = None,
-    by: ByOption = None,
-    combine: CombineOption = "sum",
-    window: WindowOption = "",
+    selection: Selection = Selection(),
     since: Annotated[str, typer.Option(help="Begin then, like 3h, 30d or 2026-03-01.")] = "1h",
     until: UntilOption = "",
     step: StepOption = "",
     height: Annotated[int, typer.Option(min=4, max=100, help="The lines of the plot, at most.")] = 13,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Draw a metric over time. The line breaks where nothing was recorded."""
     from dwctl.commands.features.metrics.graph import graph as drawn
 
-    sink, width = output(as_json), width_of(sys.stdout)
+    width = width_of(sys.stdout)
     span = _span(since or "1h", until, step, 2 * (width - AXIS_CHARS))
     with admin(context) as client:
-        found = _ask(client, _query(client, metric, read, where, by, combine, window), span)
+        found = _ask(client, _query(client, metric, selection), span)
     if sink.as_json:
         sink.table(_values(found, for_people=False), as_document(found))
     elif found.results[0].series:
@@ -156,25 +152,17 @@ def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
     }
 
 
-def _query(
-    client: AdminClient,
-    metric: str,
-    read: str,
-    where: list[str] | None,
-    by: list[str] | None,
-    combine: str,
-    window: str,
-) -> metrics_pb2.MetricQuery:
+def _query(client: Client, metric: str, selection: Selection) -> metrics_pb2.MetricQuery:
     made: metrics_pb2.MetricQuery = client.metrics_pb.MetricQuery(
         metric=metric,
-        read=read,
-        by=[label for labels in by or () for label in labels.split(",")],
-        combine=combine,
-        window_seconds=history_seconds(window),
+        read=selection.read,
+        by=[label for labels in selection.by or () for label in labels.split(",")],
+        combine=selection.combine,
+        window_seconds=history_seconds(selection.window),
     )
-    if percentile := _PERCENTILE.fullmatch(read):
+    if percentile := _PERCENTILE.fullmatch(selection.read):
         made.read, made.quantile = "quantile", round(float(percentile[1]) / 100, 9)
-    for text in where or ():
+    for text in selection.where or ():
         matcher = _MATCHER.fullmatch(text)
         if matcher is None:
             hint = "write it like node=n1, status!=200 or status=~5.."
@@ -184,7 +172,7 @@ def _query(
     return made
 
 
-def _ask(client: AdminClient, asked: metrics_pb2.MetricQuery, span: dict[str, int]) -> metrics_pb2.QueryMetricsReply:
+def _ask(client: Client, asked: metrics_pb2.MetricQuery, span: dict[str, int]) -> metrics_pb2.QueryMetricsReply:
     request = client.metrics_pb.QueryMetricsRequest(queries=[asked], **span)
     return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
 

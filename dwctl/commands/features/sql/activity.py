@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.output import Output
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import first_few, format_bytes, format_duration
@@ -34,54 +34,48 @@ _COLUMNS = (
 
 
 @app.command(epilog="Example: dwctl sql running")
-def running(user: UserOption = "", context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def running(client: Client, sink: Output, user: UserOption = "") -> None:
     """List the queries that wait or run on any node."""
-    with admin(context) as client:
-        found = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
+    found = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
     # The id stays at any width, because `cancel` needs it.
-    _show(output(as_json), "queries under way", (Column(name="query"), *_COLUMNS[1:]), found)
+    _show(sink, "queries under way", (Column(name="query"), *_COLUMNS[1:]), found)
 
 
 @app.command(epilog="Example: dwctl sql history --user user/ann")
 def history(
+    client: Client,
+    sink: Output,
     user: UserOption = "",
     suspicious: Annotated[bool, typer.Option("--suspicious", help="Only those that look like injections.")] = False,
     limit: Annotated[int, typer.Option(min=1, max=LISTED_MAX, help="Show this many of the latest.")] = 20,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the latest queries of all nodes, without their literals.
 
     A node forgets them when it restarts. The audit trail keeps them: `dwctl audit query --action sql:Query`.
     """
-    with admin(context) as client:
-        request = client.sql_pb.ListQueriesRequest(ended=True, user=user, suspicious=suspicious, limit=limit)
-        found = client.ask(client.sql.ListQueries, request)
-    _show(output(as_json), "queries", _COLUMNS, found)
+    request = client.sql_pb.ListQueriesRequest(ended=True, user=user, suspicious=suspicious, limit=limit)
+    found = client.ask(client.sql.ListQueries, request)
+    _show(sink, "queries", _COLUMNS, found)
 
 
 @app.command(epilog="Example: dwctl sql cancel 3f1c0a9d5e7b2c41")
 def cancel(
-    query: Annotated[str, typer.Argument(help="Its id, as `dwctl sql running` shows it.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
+    client: Client, sink: Output, query: Annotated[str, typer.Argument(help="Its id, as `dwctl sql running` shows it.")]
 ) -> None:
     """End a query that waits or runs. Its client gets an error."""
-    with admin(context) as client:
-        ended = client.change(client.sql.CancelQuery, client.sql_pb.CancelQueryRequest(id=query))
-    told = f"cancelled the query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
-    output(as_json).value(as_document(ended), told)
+    ended = client.change(client.sql.CancelQuery, client.sql_pb.CancelQueryRequest(id=query))
+    text = f"cancelled the query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
+    sink.value(as_document(ended), text)
 
 
 @app.command(epilog="Example: dwctl sql usage --days 7")
 def usage(
+    client: Client,
+    sink: Output,
     days: Annotated[int, typer.Option(min=1, max=31, help="Show this many days, today included.")] = 1,
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show the queries and scanned bytes that each user was charged. Days are in UTC."""
-    with admin(context) as client:
-        found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
+    found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
     figures = (Column(name=name, is_number=True) for name in ("queries", "scanned", "left"))
     rows = (
         (
@@ -93,7 +87,7 @@ def usage(
         )
         for one in found.charges
     )
-    output(as_json).table(table("charges", ("user", "day", *figures), rows), as_document(found))
+    sink.table(table("charges", ("user", "day", *figures), rows), as_document(found))
 
 
 def _show(sink: Output, title: str, columns: tuple[Column, ...], found: sql_pb2.ListQueriesReply) -> None:

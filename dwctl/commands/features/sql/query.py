@@ -12,8 +12,8 @@ import typer
 
 from dwctl.commands.features.sql.request import QueryOptions, ask
 from dwctl.files import blaming
-from dwctl.output import can_ask
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.output import Output, can_ask
+from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.user_files import STANDARD_INPUT, decode, read_bytes
@@ -28,6 +28,7 @@ _PARAMETER = re.compile(r"\$?(?P<name>\w+)(?::(?P<kind>[a-z]+)(?P<listed>\[\])?)
     "dwctl sql 'select key from objects where bucket = $b limit $n' -p b=photos -p n:int=10"
 )
 def query(
+    sink: Output,
     text: Annotated[str, typer.Argument(help="The query. Without it, standard input is read.")] = "",
     file: Annotated[Path | None, typer.Option("--file", "-f", help="Read the query from this file.")] = None,
     param: Annotated[
@@ -46,7 +47,6 @@ def query(
     timeout: Annotated[str, typer.Option(metavar="TIME", help="Fail sooner than sql.timeout says, like 5s.")] = "",
     purpose: Annotated[str, typer.Option(help="Why you read, for buckets under HIPAA, like treatment.")] = "",
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Run a read-only query with your own rights. The word `query` may be left out.
 
@@ -54,7 +54,7 @@ def query(
     """
     if text and file:
         raise _usage("there is a query and a --file", "give only one of them")
-    if explain + analyze + arrow > 1 or (arrow and as_json):
+    if explain + analyze + arrow > 1 or (arrow and sink.as_json):
         raise _usage("these options do not go together", "--explain and --analyze give a plan, and --arrow gives rows")
     if arrow and sys.stdout.isatty():
         raise _usage("Arrow is not for a terminal", "send it to a file or a pipe")
@@ -75,11 +75,11 @@ def query(
         with blaming(file or "standard input", code="dwctl.usage"):
             text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
     with admin(context) as client:
-        run = partial(ask, client, output(as_json), options)
+        run = partial(ask, client, sink, options)
         if prompts:
             from dwctl.commands.features.sql.prompt import converse
 
-            converse(run, output(as_json))
+            converse(run, sink)
         else:
             run(text)
 

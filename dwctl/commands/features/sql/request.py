@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.commands.features.sql.results import Printer, printer_for
 from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
+from dwctl.session import Client
 from dwctl.terminal import columns_of, width_of
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.escaping import visible
@@ -18,7 +19,6 @@ from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
-    from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import sql_pb2
 
 CALL_SECONDS = 2 * 3_600.0
@@ -36,7 +36,7 @@ class QueryOptions:
     purpose: str
 
 
-def ask(client: AdminClient, sink: Output, options: QueryOptions, text: str) -> None:
+def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
     """Raises DwError, also after some rows were printed. Ctrl-C cancels the query."""
     printer = printer_for(sink, arrow=options.arrow, plan=options.mode != "run")
     request = client.sql_pb.RunQueryRequest(

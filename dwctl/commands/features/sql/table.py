@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import confirm
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.output import Output, confirm
+from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Conflict, InvalidArgument
@@ -22,6 +22,7 @@ NameArgument = Annotated[str, typer.Argument(help="The view's name.")]
 
 @app.command(epilog="Example: dwctl sql table create sales 'lake/sales/**/*.parquet'")
 def create(
+    sink: Output,
     name: NameArgument,
     pattern: Annotated[str, typer.Argument(help="Its files, like 'BUCKET/PREFIX/*.parquet'; ** reaches into folders.")],
     form: Annotated[str, typer.Option("--format", help="parquet, csv or json; default: as the pattern ends.")] = "",
@@ -31,7 +32,6 @@ def create(
     comment: Annotated[str, typer.Option(help="What it is about, for those who browse the tables.")] = "",
     replace: Annotated[bool, typer.Option("--replace", help="Take the place of the view of this name.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Give files a name for queries. That grants nothing: each caller reads them with their own rights."""
     options = _options(option or [])
@@ -43,42 +43,39 @@ def create(
     if options and not made.options:
         hint = "finish the upgrade to 1.2, then repeat this with --replace"
         raise Conflict("meta.version_needed", f"the node created the view {made.name} without its options", hint=hint)
-    said = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
-    output(as_json).value(as_document(made), said)
+    text = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
+    sink.value(as_document(made), text)
 
 
 @app.command("list", epilog="Example: dwctl sql table list")
-def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def list_(client: Client, sink: Output) -> None:
     """List the views. `dwctl sql "show tables"` lists the system tables too."""
-    with admin(context) as client:
-        found = client.ask(client.sql_views.ListViews, client.sql_views_pb.ListViewsRequest())
+    found = client.ask(client.sql_views.ListViews, client.sql_views_pb.ListViewsRequest())
     columns = ("name", "pattern", Column(name="format", rank=1), Column(name="comment", rank=2))
     rows = ((one.name, one.pattern, one.format, one.comment) for one in found.views)
-    out = output(as_json)
+    out = sink
     out.table(table("views", columns, rows), as_document(found))
     if not found.views:
         out.note("there is no view: see `dwctl sql table create --help`")
 
 
 @app.command(epilog="Example: dwctl sql table show sales")
-def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a view, with the columns that its files had when it was made."""
-    with admin(context) as client:
-        found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
+    found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
     columns = table("columns", ("column", "type"), ((one.name, one.type) for one in found.columns))
-    out = output(as_json)
+    out = sink
     out.page(_lines(found), [columns], as_document(found))
     if not found.columns:
         out.note(f'its columns are not shown here: dwctl sql "describe {name}"')
 
 
 @app.command(epilog="Example: dwctl sql table drop sales --yes")
-def drop(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def drop(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Drop a view. Its objects stay, and queries that have begun go on."""
     confirm(f"Drop view {name}? New queries that name it will fail.", yes=yes, name=name)
-    with admin(context) as client:
-        client.change(client.sql_views.DropView, client.sql_views_pb.DropViewRequest(name=name))
-    output(as_json).value({"dropped": name}, f"dropped view {name}")
+    client.change(client.sql_views.DropView, client.sql_views_pb.DropViewRequest(name=name))
+    sink.value({"dropped": name}, f"dropped view {name}")
 
 
 def _options(typed: list[str]) -> dict[str, str]:

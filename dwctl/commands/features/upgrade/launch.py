@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.jobs import JobFlags, run_job
+from dwctl.output import Output
 from dwctl.plans import HASH_CHARS_SHOWN, ask_plan, plan_lines, plan_seconds
-from dwctl.session import ContextOption, JsonFlag, YesFlag, as_document, output
+from dwctl.session import ContextOption, as_document
 from dwctl.upgrades import page
 from dwctl.upgrades.discovery import upgrade_client
 from dwctl.upgrades.rollback_wait import ROLL, awaiting_rollback
@@ -32,40 +34,45 @@ class OnFailure(StrEnum):
 
 
 ReleaseArgument = Annotated[str, typer.Argument(help="The new release, like 1.2.0.")]
-MethodOption = Annotated[Method | None, typer.Option(help="How nodes change their binary; default: as in dwd.toml.")]
-CanaryOption = Annotated[str, typer.Option(metavar="NODE", help="The node that goes first; else the plan chooses.")]
-SoakOption = Annotated[str, typer.Option(metavar="TIME", help="How long the canary is watched; default: 10m.")]
-FailureOption = Annotated[
-    OnFailure | None, typer.Option(help="What follows when a node after the canary fails; default: stop.")
-]
-FinalizeOption = Annotated[str, typer.Option(metavar="TIME", help="Finalise so long after the last node, like 72h.")]
-WaiveOption = Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Go on although this check fails.")]
-AtOnceOption = Annotated[int | None, typer.Option(min=1, metavar="N", help="Take at most so many nodes away together.")]
-DrainOption = Annotated[
-    str, typer.Option(metavar="TIME", help="How long load balancers get before a node stops; default: 5s.")
-]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rollout:
+    """How the nodes are upgraded."""
+
+    method: Annotated[Method | None, typer.Option(help="How nodes change their binary; default: as in dwd.toml.")] = (
+        None
+    )
+    canary: Annotated[str, typer.Option(metavar="NODE", help="The node that goes first; else the plan chooses.")] = ""
+    soak: Annotated[str, typer.Option(metavar="TIME", help="How long the canary is watched; default: 10m.")] = ""
+    on_failure: Annotated[
+        OnFailure | None, typer.Option(help="What follows when a node after the canary fails; default: stop.")
+    ] = None
+    auto_finalize: Annotated[
+        str, typer.Option(metavar="TIME", help="Finalise so long after the last node, like 72h.")
+    ] = ""
+    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Go on although this check fails.")] = None
+    at_once: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Take at most so many nodes away together.")
+    ] = None
+    drain: Annotated[
+        str, typer.Option(metavar="TIME", help="How long load balancers get before a node stops; default: 5s.")
+    ] = ""
+
+    def arguments(self, release: str, hold: str = "", **others: object) -> dict[str, str]:
+        """Returns the arguments of the job, without those that were not given. Raises InvalidArgument."""
+        times = {"hold": hold, "soak": self.soak, "auto_finalize": self.auto_finalize, "leave": self.drain}
+        seconds = {name: parse_duration(text) for name, text in times.items() if text}
+        waived = ",".join(sorted(set(self.waive or ())))
+        given = {"target": Release.parse(release), "waive": waived, **seconds, **others}
+        given |= {"method": self.method, "canary": self.canary, "on_failure": self.on_failure, "at_once": self.at_once}
+        return {name: str(value) for name, value in given.items() if value not in {None, ""}}
 
 
 @app.command(epilog="Example: dwctl upgrade plan 1.2.0; dwctl upgrade plan 1.2.0 --canary n3 --waive backups")
-def plan(
-    release: ReleaseArgument,
-    method: MethodOption = None,
-    canary: CanaryOption = "",
-    soak: SoakOption = "",
-    on_failure: FailureOption = None,
-    auto_finalize: FinalizeOption = "",
-    waive: WaiveOption = None,
-    at_once: AtOnceOption = None,
-    drain: DrainOption = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
+def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
     """Run the pre-flight checks, and show in which order the nodes would go. Exits 4 if a check blocks."""
-    times = {"soak": soak, "auto_finalize": auto_finalize, "leave": drain}
-    arguments = job_arguments(
-        release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once
-    )
-    sink = output(as_json)
+    arguments = rollout.arguments(release)
     with upgrade_client(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
         found = client.ask(client.upgrades.CheckUpgrade, request, seconds=plan_seconds(ROLL))
@@ -81,32 +88,13 @@ def plan(
 
 @app.command(epilog="Example: dwctl upgrade start 1.2.0; dwctl upgrade start 1.2.0 --soak 1h --auto-finalize 72h")
 def start(
+    sink: Output,
+    flags: JobFlags,
     release: ReleaseArgument,
-    method: MethodOption = None,
-    canary: CanaryOption = "",
-    soak: SoakOption = "",
-    on_failure: FailureOption = None,
-    auto_finalize: FinalizeOption = "",
-    waive: WaiveOption = None,
-    at_once: AtOnceOption = None,
-    drain: DrainOption = "",
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
+    rollout: Rollout = Rollout(),
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Upgrade a canary and watch it, then the other nodes zone by zone. Exits 1 if that stops or goes back."""
-    times = {"soak": soak, "auto_finalize": auto_finalize, "leave": drain}
-    arguments = job_arguments(
-        release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once
-    )
+    arguments = rollout.arguments(release)
     with upgrade_client(context) as client, awaiting_rollback(context, client, release):
-        run_job(client, ROLL, arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
-
-
-def job_arguments(release: str, waive: list[str] | None, times: dict[str, str], **others: object) -> dict[str, str]:
-    """Returns the arguments of the job, without those that were not given. Raises InvalidArgument."""
-    seconds = {name: parse_duration(text) for name, text in times.items() if text}
-    given = {"target": Release.parse(release), "waive": ",".join(sorted(set(waive or ()))), **seconds, **others}
-    return {name: str(value) for name, value in given.items() if value not in {None, ""}}
+        run_job(client, sink, ROLL, arguments, flags)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl import live_view
-from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
+from dwctl.jobs import JobFlags, WaitFlag, concluded, follow_job, run_job
+from dwctl.output import Output
 from dwctl.plans import plan_seconds
-from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
 from dwctl.upgrades.discovery import upgrade_client, upgrade_status
 from dwctl.upgrades.rollback_wait import ROLL, ROLLBACK, awaiting_rollback
@@ -25,15 +27,15 @@ NUMBER_MAX = 2**32 - 1
 
 @app.command(epilog="Example: dwctl upgrade status; dwctl upgrade status --watch")
 def status(
+    sink: Output,
     number: Annotated[
         int, typer.Argument(min=0, max=NUMBER_MAX, help="An upgrade of the history; 0 is the newest.")
     ] = 0,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Show how the upgrade stands, what each node runs, and what to do next."""
-    sink, ask = output(as_json), partial(upgrade_status, number=number)
+    ask = partial(upgrade_status, number=number)
 
     def show(found: upgrades_pb2.UpgradeStatus) -> None:
         sink.page(page.status_lines(found), [page.nodes_table(found)], as_document(found))
@@ -56,19 +58,17 @@ def status(
 
 
 @app.command(epilog="Example: dwctl upgrade pause")
-def pause(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def pause(sink: Output, context: ContextOption = None) -> None:
     """Hold the upgrade or the rollback where it is. Nodes of both releases go on serving."""
     with upgrade_client(context) as client:
         job = client.change(client.upgrades.PauseUpgrade, client.upgrades_pb.PauseUpgradeRequest())
-    sink = output(as_json)
     sink.value(as_document(job), f"{job.job} is {job.state}")
     sink.note("next: dwctl upgrade resume, or dwctl upgrade rollback")
 
 
 @app.command(epilog="Example: dwctl upgrade resume")
-def resume(wait: WaitFlag = True, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -> None:
     """Go on with an upgrade or a rollback that is paused or has stopped, whoever started it."""
-    sink = output(as_json)
     with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
         request = client.upgrades_pb.ResumeUpgradeRequest()
         job = client.change(client.upgrades.ResumeUpgrade, request, seconds=plan_seconds(ROLL))
@@ -76,37 +76,33 @@ def resume(wait: WaitFlag = True, context: ContextOption = None, as_json: JsonFl
             sink.value(as_document(job), job.job)
             sink.note("it goes on by itself; see `dwctl upgrade status`")
             return
-        concluded(follow_job(client, job.job, as_json=as_json), sink, returned if job.kind == ROLLBACK else None)
+        concluded(follow_job(client, sink, job.job), sink, returned if job.kind == ROLLBACK else None)
 
 
 @app.command(epilog="Example: dwctl upgrade rollback --dry-run; dwctl upgrade rollback")
 def rollback(
+    sink: Output,
+    flags: JobFlags,
     force: Annotated[bool, typer.Option("--force", help="Go on although the cluster is not whole.")] = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Bring the earlier release back, with all data that was written meanwhile.
 
     After finalising, that works only if every migration can be undone. The plan says so before anything is asked.
     """
     with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
-        run_job(client, ROLLBACK, {}, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json, more=returned)
+        run_job(client, sink, ROLLBACK, {}, replace(flags, force=force), more=returned)
 
 
 @app.command(epilog="Example: dwctl upgrade finalize --dry-run; dwctl upgrade finalize")
 def finalize(
+    sink: Output,
+    flags: JobFlags,
     rows_per_second: Annotated[
         int | None, typer.Option(min=1, metavar="N", help="The pace of migrations beside the clients.")
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Do not try the migrations on copies first.")] = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Keep the new release: run its migrations and turn its features on. Earlier daemons can no longer start.
 
@@ -114,14 +110,12 @@ def finalize(
     """
     arguments = {"rows_per_second": str(rows_per_second)} if rows_per_second else {}
     with upgrade_client(context) as client:
-        run_job(
-            client, "upgrade.finalize", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json
-        )
+        run_job(client, sink, "upgrade.finalize", arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade history")
-def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def history(sink: Output, context: ContextOption = None) -> None:
     """List the upgrades of this cluster, the newest first."""
     with upgrade_client(context) as client:
         found = client.ask(client.upgrades.ListUpgrades, client.upgrades_pb.ListUpgradesRequest())
-    output(as_json).table(page.history_table(found.upgrades), as_document(found))
+    sink.table(page.history_table(found.upgrades), as_document(found))

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.session import ContextOption, JsonFlag, as_document, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, as_document
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwctl.upgrades.discovery import upgrade_client
@@ -25,14 +26,14 @@ REHEARSE_SECONDS = 6 * 3600.0
 
 @app.command(epilog="Example: dwctl upgrade migrations; dwctl upgrade migrations --dry-run")
 def migrations(
+    sink: Output,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Also try the pending ones on copies; exit 1 if one fails.")
     ] = False,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """List the migrations that the answering node knows, how far each is, and whether it can be undone."""
-    sink, tried = output(as_json), None
+    tried = None
     with upgrade_client(context) as client:
         found = client.ask(
             client.upgrades.ListMigrations, client.upgrades_pb.ListMigrationsRequest(), seconds=LIST_SECONDS

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.commands.features.upgrade import launch
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
-from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, as_document, output
+from dwctl.jobs import JobFlags, run_job
+from dwctl.output import Output
+from dwctl.session import ContextOption, RegionArgument, as_document
 from dwctl.tables import Column, table
 from dwctl.upgrades.discovery import upgrade_client
 
@@ -25,6 +27,7 @@ HoldOption = Annotated[str, typer.Option(metavar="TIME", help="How long each wei
 GatesOption = Annotated[
     str, typer.Option(metavar="WEIGHTS", help="The weights that need an approval, or none; default: 5,50.")
 ]
+RegionRollout = Annotated[launch.Rollout, "soak", "on_failure", "auto_finalize", "waive", "drain"]
 InPlaceFlag = Annotated[bool, typer.Option("--force", help="Also upgrade a region whose clients no other can take.")]
 
 
@@ -32,32 +35,24 @@ InPlaceFlag = Annotated[bool, typer.Option("--force", help="Also upgrade a regio
     epilog="Example: dwctl upgrade regions start 1.2.0; dwctl upgrade regions start 1.2.0 --region us --approve-at none"
 )
 def start(
+    sink: Output,
+    flags: JobFlags,
     release: launch.ReleaseArgument,
     regions: RegionsOption = None,
     hold: HoldOption = "",
     approve_at: GatesOption = "",
-    soak: launch.SoakOption = "",
-    on_failure: launch.FailureOption = None,
-    auto_finalize: launch.FinalizeOption = "",
-    waive: launch.WaiveOption = None,
-    drain: launch.DrainOption = "",
+    rollout: RegionRollout = launch.Rollout(),
     force: InPlaceFlag = False,
-    dry_run: DryRunFlag = False,
-    yes: YesFlag = False,
-    wait: WaitFlag = True,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Send each region's clients elsewhere, upgrade it, and bring them back by 5-10-25-50-75-100 %."""
-    times = {"hold": hold, "soak": soak, "auto_finalize": auto_finalize, "leave": drain}
-    named = ",".join(regions or ())
-    arguments = launch.job_arguments(release, waive, times, regions=named, approve=approve_at, on_failure=on_failure)
+    arguments = rollout.arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
     with upgrade_client(context) as client:
-        run_job(client, KIND, arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+        run_job(client, sink, KIND, arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade regions status")
-def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(sink: Output, context: ContextOption = None) -> None:
     """Show the stage and the weight of each region, and what the upgrade waits for."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
@@ -69,46 +64,45 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="approved", rank=2),
         Column(name="note", rank=1),
     )
-    sink = output(as_json)
     tables = [table("regions", columns, map(_row, found.legs))] if found.legs or sink.as_json else []
     sink.page([*_job_lines(found), _here(found.here)], tables, as_document(found))
 
 
 @app.command(epilog="Example: dwctl upgrade regions approve us 5")
 def approve(
+    sink: Output,
     name: RegionArgument,
     percent: Annotated[int, typer.Argument(min=1, max=100, help="The weight that it waits for.")],
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Let a region that was upgraded have the weight that it waits for."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
         found = client.change(client.region_upgrades.ApproveRegionWeight, request)
-    output(as_json).value(as_document(found), f"region {name} may get {percent} % of its clients")
+    sink.value(as_document(found), f"region {name} may get {percent} % of its clients")
 
 
 @app.command(epilog="Example: dwctl upgrade regions allow 1.2.0 --context us")
 def allow(
+    sink: Output,
     release: launch.ReleaseArgument,
     waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Let it waive this check here.")] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Let another region upgrade this one to a release, and steer its clients meanwhile."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
         found = client.change(client.region_upgrades.AllowRegionUpgrade, request)
-    output(as_json).value(as_document(found), _here(found.here))
+    sink.value(as_document(found), _here(found.here))
 
 
 @app.command(epilog="Example: dwctl upgrade regions withdraw --context us")
-def withdraw(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def withdraw(sink: Output, context: ContextOption = None) -> None:
     """Take this region out of an upgrade of regions, and give it its full weight. That needs no other region."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
         found = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
-    output(as_json).value(as_document(found), _here(found.here))
+    sink.value(as_document(found), _here(found.here))
 
 
 def _job_lines(found: region_upgrades_pb2.RegionUpgrade) -> list[str]:

@@ -11,7 +11,8 @@ import typer
 
 from dwctl.commands.features.vulnerabilities.findings import Row, exit_by, findings_table
 from dwctl.commands.features.vulnerabilities.scan import NvdOption
-from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.escaping import shell_word
@@ -22,9 +23,8 @@ app = typer.Typer(no_args_is_help=True, help="The nodes' own scans for vulnerabi
 
 
 @app.command(epilog="Example: dwctl security advisories status")
-def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def status(sink: Output, context: ContextOption = None) -> None:
     """Show what each node found when it last scanned itself. Exits as `dwctl security scan` does."""
-    sink = output(as_json)
     with admin(context) as client:
         found = client.ask(client.advisories.ListScans, client.advisories_pb.ListScansRequest())
     columns = ("node", Column(name="verdict", is_state=True), "scanned", Column(name="sources", rank=1))
@@ -38,7 +38,7 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         for one in found.scans
     )
     sink.table(table("nodes", columns, scans), as_document(found))
-    if found.findings and not as_json:
+    if found.findings and not sink.as_json:
         rows = (
             Row(
                 one.id,
@@ -65,23 +65,23 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 
 
 @app.command(epilog="Example: dwctl security advisories keygen advisories.key")
-def keygen(file: Annotated[Path, typer.Argument(help="Where to write it.")], as_json: JsonFlag = False) -> None:
+def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Where to write it.")]) -> None:
     """Write a key that signs databases, and print its public key. This needs no cluster."""
     from dwd.features.vulnerabilities.database_builder import write_key
 
-    public, sink = write_key(file), output(as_json)
+    public = write_key(file)
     sink.note(f"keep {file} where databases are built; scans need only the public key")
     sink.value({"key": str(file), "public_key": public}, public)
 
 
 @app.command(epilog="Example: dwctl security advisories build all.zip advisories.db --key advisories.key")
 def build(
+    sink: Output,
     dump: Annotated[Path, typer.Argument(help=f"A zip or a folder of OSV's records, such as {OSV_DUMP_URL}")],
     database: Annotated[Path, typer.Argument(help="The file to write.")],
     key: Annotated[Path, typer.Option(help="The key that `dwctl security advisories keygen` wrote.")],
     nvd: Annotated[bool, typer.Option(help="Ask NVD about native libraries, which OSV's dump lacks.")] = True,
     nvd_url: NvdOption = NVD_URL,
-    as_json: JsonFlag = False,
 ) -> None:
     """Build and sign a database, for scans without the Internet. This needs no cluster."""
     import asyncio
@@ -91,10 +91,10 @@ def build(
     from dwd.features.vulnerabilities.online.nvd import Nvd
     from dwd.features.vulnerabilities.online.web import RetryPolicy
 
-    sink, source = output(as_json), Nvd(nvd_url, RetryPolicy()) if nvd else None
+    source = Nvd(nvd_url, RetryPolicy()) if nvd else None
     with sink.steps() as step:
         step("reading the dump" + ", then asking NVD, which may take minutes" * nvd)
         built = asyncio.run(database_builder.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
-    said = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
-    sink.value({"database": str(database), **asdict(built)}, said)
+    text = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
+    sink.value({"database": str(database), **asdict(built)}, text)
     sink.note(f"next: dwctl security scan --db {shell_word(database)} --public-key {built.public_key}")

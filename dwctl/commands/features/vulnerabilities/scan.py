@@ -8,7 +8,8 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.vulnerabilities.findings import exit_by
-from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.output import Output
+from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.advisories import DATABASE_DAYS_MAX, NVD_URL, OSV_URL, Severity
 
@@ -24,6 +25,7 @@ NO_SOURCE = (
     epilog="Example: dwctl security scan --lock requirements.lock --out scan.sarif; dwctl security scan --nodes"
 )
 def scan(
+    sink: Output,
     lock: Annotated[
         list[Path] | None, typer.Option(metavar="FILE", help="Also scan the pins of this file; repeatable.")
     ] = None,
@@ -50,22 +52,21 @@ def scan(
         ),
     ] = None,
     context: ContextOption = None,
-    as_json: JsonFlag = False,
 ) -> None:
     """Look for known vulnerabilities in dependencies. Exits with 1 if a finding fails, with 5 if that is unknown."""
     from dwctl.commands.features.vulnerabilities import scanner
     from dwd.features.vulnerabilities.inputs import Offline
     from dwd.features.vulnerabilities.online.lookup import Online
 
-    sink, locks = output(as_json), lock or []
+    locks = lock or []
     if not (nodes or installed or locks):
         raise InvalidArgument("advisories.nothing", "there is nothing to scan", hint="give --lock FILE or --nodes")
     order = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
     target = scanner.pinned(locks)
     if nodes:
         with admin(context) as client:
-            told = client.ask(client.advisories.GetInventory, client.advisories_pb.GetInventoryRequest())
-        target += scanner.of_nodes(told, client.cluster)
+            inventory = client.ask(client.advisories.GetInventory, client.advisories_pb.GetInventoryRequest())
+        target += scanner.of_nodes(inventory, client.cluster)
     elif installed:
         target += scanner.of_this_machine(system=system)
     offline = Offline(path=db, public_key=public_key, days_max=max_age) if db else None

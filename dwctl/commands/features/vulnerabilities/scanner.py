@@ -78,9 +78,9 @@ def of_this_machine(*, system: bool) -> Target:
     return Target(names=(sys.prefix, *["system"] * system), components=inventory.installed(system=system))
 
 
-def of_nodes(told: pb.Inventory, cluster: ClusterContext | None) -> Target:
+def of_nodes(inventory: pb.Inventory, cluster: ClusterContext | None) -> Target:
     name = str(cluster.path) if cluster else ""
-    return Target(names=(name,), components=tuple(map(component_of, told.components)), gaps=tuple(told.gaps))
+    return Target(names=(name,), components=tuple(map(component_of, inventory.components)), gaps=tuple(inventory.gaps))
 
 
 def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan:
@@ -113,8 +113,8 @@ def show(found: Scan, ordered: ScanOptions, sink: Output) -> None:
 
 
 def _document(found: Scan) -> dict[str, Any]:
-    told: dict[str, Any] = json.loads(to_json(found))
-    return told
+    document: dict[str, Any] = json.loads(to_json(found))
+    return document
 
 
 def _rows(found: Scan) -> Iterator[Row]:
