@@ -27,7 +27,7 @@ class InFlight(Generic[Q, A]):
         self._for_all = self._failed = False
 
     def begin(self, request: Q, ask: Callable[[], Awaitable[A]]) -> None:
-        """Call `ask`. It costs a task only where it returns a coroutine. A refusal counts as its answer."""
+        """Calls `ask`. It costs a task only where it returns a coroutine. A refusal counts as its answer."""
         answer: asyncio.Future[A]
         try:
             asked = ask()
@@ -57,12 +57,12 @@ class InFlight(Generic[Q, A]):
         self._failed = False
 
     def ended(self) -> tuple[Q, asyncio.Future[A], float] | None:
-        """Take the request that ended first, with its answer and the monotonic time at which that came."""
+        """Takes the request that ended first, with its answer and the monotonic time at which that came."""
         answer = next(iter(self._ended), None)
         return None if answer is None else (self.requests.pop(answer), answer, self._ended.pop(answer))
 
     def drop(self, answer: asyncio.Future[A]) -> None:
-        """Cancel a request and forget it."""
+        """Cancels a request and forgets it."""
         answer.cancel()
         del self.requests[answer]
         self._ended.pop(answer, None)

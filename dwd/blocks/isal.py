@@ -135,7 +135,7 @@ def _pointer(source: Buffer) -> tuple[int, object]:
 
 
 class _PyBuffer(ctypes.Structure):
-    """`Py_buffer` as far as `buf`; the rest is room (CPython's is 80 bytes)."""
+    """`Py_buffer` as far as `buf`; the rest is padding (CPython's is 80 bytes)."""
 
     _fields_ = (("buf", ctypes.c_void_p), ("rest", ctypes.c_byte * 120))
 

@@ -1,6 +1,6 @@
 """How each device has been answering: what is slow for it, which are slow beside the others, whom not to ask at all.
 
-Latencies are kept per device as a short ring of recent ones and a smoothed value. A device is *sluggish* when it takes
+Latencies are kept per device as a short ring of recent ones and a smoothed value. A device is *slow* when it takes
 several times as long as the others do: reads then take other fragments from the start, and one small probe a second
 finds out when it is well again. A device that fails is left to its circuit breaker (`dwd.blocks.core.breaker`).
 
@@ -170,7 +170,7 @@ class Latencies:
         return record.seconds > SLUGGISH_FACTOR * self._look()[0]
 
     def probe(self, device: DeviceId) -> bool:
-        """Whether it is time to ask a sluggish device something small; says so once for each time."""
+        """Returns True once each time a slow device is due for a probe."""
         record, now = self._record(device), self._clock.monotonic()
         if now < record.probe_due:
             return False

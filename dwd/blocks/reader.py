@@ -37,7 +37,7 @@ LAYOUT_SECONDS = 5.0
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
-"""A field of blocks.unreadable: control says that too many of the block's devices are down, so waiting is of no use."""
+"""A field of blocks.unreadable: the control group lists too many of the block's devices as down, so do not wait."""
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
@@ -108,7 +108,7 @@ class BlockReader:
         raise Corrupt("blocks.block_checksum", f"block {block.block.hex()} fails its checksum", block=block.block.hex())
 
     async def _know_layout(self, block: StoredBlock, deadline: float) -> None:
-        """A row may name a layout that this node's copy of control is about to learn of: wait for it a little."""
+        """Waits briefly for a layout that a row names but the local control state lacks so far."""
         until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
         known = False
         while not known and self.clock.monotonic() < until:
@@ -151,7 +151,7 @@ class BlockReader:
             _ = self.tasks.spawn(self._probe(device, key), name="probe")
 
     async def _probe(self, device: DeviceId, key: FragmentKey) -> None:
-        """Ask for a byte."""
+        """Requests one byte."""
         began = self.latencies.began(device)
         deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
         try:
@@ -251,7 +251,7 @@ class _BlockRead:
         return found
 
     async def _step(self, deadline: float) -> None:
-        """Wait for an answer or for something to become slow, and act on it."""
+        """Waits for an answer or for something to become slow, and acts on it."""
         if not self._active.requests:
             raise self._hopeless()
         now = self.reader.clock.monotonic()
@@ -328,7 +328,7 @@ class _BlockRead:
         )
 
     def _direct(self) -> list[memoryview] | None:
-        """Return the wanted pieces if every one is at hand as it is."""
+        """Returns the wanted pieces if all are available without decoding."""
         if self.profile.kind is Kind.COPIES:
             return [content for _, _, content in self._got.values()][:1] or None
         views = []
@@ -340,7 +340,7 @@ class _BlockRead:
         return views
 
     def _rebuilt(self) -> list[memoryview] | None:
-        """Return the wanted pieces if enough fragments are at hand to decode them."""
+        """Returns the wanted pieces if enough fragments are available to decode them."""
         lo, hi = self._hull
         full = {i: v[lo - s : hi - s] for i, (s, e, v) in self._got.items() if s <= lo and e >= hi}
         if len(full) < self.profile.data:

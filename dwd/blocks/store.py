@@ -55,7 +55,7 @@ from dwd.runtime.tasks import Tasks
 REFUSERS_SHOWN = 5
 """Devices named in the refusal of a write."""
 BACKGROUND_BYTES_MAX = 64 * MIB
-"""Blocks and their fragments in memory of this node while it repairs, moves, stores anew and samples them."""
+"""Blocks and their fragments in memory of this node while it repairs, moves, re-encodes and samples them."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
 
@@ -81,7 +81,7 @@ class ErasureBlockStore:
         options: StoreOptions | None = None,
         depots: TierStore | None = None,
     ) -> None:
-        """`depots` None: blocks in depots are out of reach here."""
+        """Without a tier store, blocks in remote tiers are unreachable from here."""
         self.reports = Reports()
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
@@ -127,7 +127,7 @@ class ErasureBlockStore:
         return stored
 
     async def store_as(self, data: Buffer, scheme: Profile, *, owner: Owner, deadline: float) -> StoredBlock:
-        """Write the block under this scheme, or not at all. Raises as `write`, and as Depots do."""
+        """Writes the block under exactly this scheme. Raises whatever `write` and `TierStore` raise."""
         if scheme.kind is Kind.DEPOT:
             stored = StoredBlock(
                 block=self.new_block_id(),
@@ -260,8 +260,8 @@ class ErasureBlockStore:
         )
 
     def better(self, row: StoredBlock, bucket: str) -> Profile | None:
-        """Another scheme the block is to be stored anew as: what it should have been, where there are devices for that
-        now; what survives as much in fewer fragments, where the layout has fewer devices than the block fragments.
+        """Returns a scheme to re-encode the block to. That is its intended one if there are enough devices now, or an
+        equally durable one with fewer fragments if the layout has fewer devices than the block has fragments.
         """
         wanted, present = parse_scheme(row.wanted or row.profile), parse_scheme(row.profile)
         goal = self._topology.goal(bucket)
@@ -316,7 +316,7 @@ class ErasureBlockStore:
         """As BlockStore.discard."""
         away = [stored for stored in blocks if is_remote_tier(stored.profile)]
         if away and self._tiers is not None:
-            with suppress(Busy, Unavailable):  # the sweep of depots finds them
+            with suppress(Busy, Unavailable):  # the sweep of remote tiers finds them
                 _ = self._tasks.spawn(self._tiers.delete(away), name="discard")
         for stored in blocks:
             try:
@@ -348,8 +348,8 @@ class ErasureBlockStore:
 
 
 def memory_of(scheme: Profile, length: int) -> int:
-    """Bytes that a block of so many takes with its fragments; copies are one and the same buffer, and what goes to a
-    depot is the block sealed.
+    """Returns the bytes of memory for a block of this size with its fragments. Copies share one buffer, and a remote
+    tier receives the encrypted block.
     """
     if scheme.kind is not Kind.REED_SOLOMON:
         return 2 * length

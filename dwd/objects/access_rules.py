@@ -11,13 +11,13 @@ from dwd.objects.access.stored_format import KINDS, bucket_rules
 from dwd.runtime.turns import in_turns
 
 REMEMBERED_MAX = 1_000
-"""Buckets; past it all are read anew."""
+"""The most buckets that are cached. Beyond that, all are read again."""
 
 
 class Rules:
     """One a node.
 
-    Hazard: whoever does not sign is let in by this node's copy of control alone, so that has to be fresh.
+    Hazard: anonymous callers are admitted by the local control state alone, so that has to be fresh.
     """
 
     def __init__(self, meta: MetaClient) -> None:

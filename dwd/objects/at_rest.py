@@ -52,7 +52,7 @@ _FOR_BUCKETS = {mode: setting for setting, mode in _OF_BUCKETS.items()}
 
 
 class NamedKeys(Protocol):
-    """Where the sealed named keys are found: this node's copy of control."""
+    """Finds the encrypted named keys in the local control state."""
 
     def named_key(self, name: str) -> rows.NamedKeyRow | None: ...
 
@@ -115,7 +115,7 @@ def bucket_encryption(row: BucketRow) -> Encryption:
 
 
 def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
-    """As control keeps it. Raises InvalidArgument for what no bucket can ask for."""
+    """Returns the form that the control group stores. Raises InvalidArgument for what no bucket can ask for."""
     setting = _FOR_BUCKETS.get(encryption.mode)
     if setting is None:
         raise InvalidArgument("objects.bucket_encryption", "a bucket cannot ask for keys of its clients")

@@ -21,8 +21,8 @@ class Credentials(Protocol):
     """Where gateways find access keys. Local: authentication never leaves the node."""
 
     async def find(self, access_key: str) -> Credential | None:
-        """Return the credential of an access key; None when it is unknown or disabled. Raises Unavailable when this
-        node's copy of control is too old to trust.
+        """Return the credential of an access key; None when it is unknown or disabled. Raises Unavailable when the
+        local control state is too old to trust.
         """
         ...
 

@@ -1,7 +1,7 @@
 """Who may use a bucket: its policy, access control list, object ownership and block on public access.
 
-Each is a document of the bucket in control. What is changed here is known to this node when the call returns, and to
-the others as soon as they hear of it.
+Each is a document of the bucket in the control group. What is changed here is known to this node when the call returns,
+and to the others as soon as they hear of it.
 """
 
 from __future__ import annotations

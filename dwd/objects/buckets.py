@@ -173,7 +173,7 @@ async def bucket(
 
 
 async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
-    """Those the caller owns, or all for an administrator, by name, as control has them now."""
+    """Reads the caller's buckets from the control group, sorted by name. An administrator gets all."""
     if not (caller.user or caller.admin):
         return ()
     if caller.user:

@@ -30,7 +30,7 @@ def changing(bucket: str) -> Unavailable:
 
 
 def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
-    """Returns one that is at least as new as the row. Raises Unavailable while this node's copy of control is older."""
+    """Returns one that is at least as new as the row. Raises Unavailable while the local control state is older."""
     known = view.bucket(bucket.name)
     if known is None or known.epoch < bucket.epoch:
         raise changing(bucket.name)

@@ -23,7 +23,7 @@ PARTS_A_PIECE = 250
 
 @frozen
 class Completion:
-    """The object that the parts become; `chosen` is what the state machine judges once more."""
+    """The object that the parts become; `chosen` is what the state machine checks once more."""
 
     chosen: tuple[ChosenPart, ...]
     etag: str

@@ -1,7 +1,7 @@
 """What being in a federation adds to a request: where it is served, and at which consistency level.
 
-Outside of a federation each function looks once at the cached charter, and does no more. Reads and conditional
-writes also look whether a restore runs, since that lends what it has not placed yet.
+Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
+check for a running restore, since versions that it has not restored yet are read through it.
 
 Invariant: `end_write` is called after the commit, and outside of `Upload.named_by`. Its failure discards nothing.
 """
@@ -68,8 +68,8 @@ async def begin_write(
 ) -> Majority | None:
     """Returns what `end_write` needs. Raises as `require_served` and `OtherRegions` do; nothing is written then.
 
-    A write that is `blind` does not depend on what the key holds. Any other first brings here what a read would have
-    borrowed: a deletion would find nothing to delete, and the object would come afterwards.
+    A `blind` write does not depend on what the key holds. Any other first fetches what a read-through would return.
+    Otherwise a deletion would find nothing to delete, and the object would arrive afterwards.
     """
     restores = None if blind else context.restores.running()
     if restores and (loan := await restores.find(row, key, version, deadline=deadline)):
@@ -167,7 +167,7 @@ async def _bring(
     *,
     deadline: float,
 ) -> None:
-    """Returns once this region has what it would have borrowed."""
+    """Returns once this region stores what it would have read from another."""
     loan = await find_remote(context, federation, settings, row, key, version, writing=True, deadline=deadline)
     if loan is not None:
         if settings.is_filtered(federation.own):

@@ -95,8 +95,8 @@ class Context:
 async def bucket_row(context: Context, bucket: str, *, deadline: float) -> BucketRow:
     """The bucket's row, whoever asks. Raises NotFound objects.no_such_bucket.
 
-    The local copy of control answers; where it knows no such bucket, control itself is asked, so that a bucket made
-    through another node a moment ago is found.
+    Answers from the local control state. For an unknown bucket it asks the control group, so that a bucket just created
+    through another node is found.
     """
     row = context.meta.view.bucket(bucket)
     if row is None or row.state is not BucketState.ACTIVE:
@@ -105,7 +105,7 @@ async def bucket_row(context: Context, bucket: str, *, deadline: float) -> Bucke
 
 
 async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:
-    """The row as control has it now."""
+    """Reads the current row from the control group."""
     answer = await context.meta.read(GetBucket(name=bucket), deadline=deadline)
     if answer.bucket is None or answer.bucket.state is not BucketState.ACTIVE:
         raise NotFound("objects.no_such_bucket", f"no bucket {bucket!r}", hint="create it first", bucket=bucket)
@@ -113,7 +113,7 @@ async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> Buc
 
 
 def require_member(context: Context) -> None:
-    """Raises Unavailable geo.region_removed. A removed region hears of no revocation, so it cannot judge any client."""
+    """Raises Unavailable geo.region_removed. A removed region misses revocations, so it cannot trust any client."""
     federation = context.meta.view.federation()
     if federation is not None and federation.own.state is RegionState.REMOVED:
         raise Unavailable(
@@ -132,7 +132,7 @@ async def propose(
     once: Once | None = None,
 ) -> Receipt:
     """Propose what `make` builds for the bucket as it is; looks again when the shard knows a newer bucket. Blocks that
-    were written before the bucket changed its policy are taken in saying what they should be: they are stored anew.
+    were written before the bucket changed its policy are accepted with their target noted, and re-encoded later.
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
@@ -146,7 +146,7 @@ async def propose(
                 return await _commit(context, row, command, once, deadline)
             return await context.gate.write(partial(_commit, context, row, command, once, deadline), deadline=deadline)
         except PermissionDenied as error:
-            # In another shard the write is tried again: its room was that of a shard which has been merged since.
+            # In another shard the write is tried again: its quota was that of a shard which has been merged since.
             if shard == context.meta.view.group_of(row.name, command.key):
                 raise context.quotas.explain(error, row) from None
         except Conflict as error:

@@ -104,7 +104,7 @@ async def copy(
     looked_at = await validate_copy(context, row, key, kept, reader.info.size, deadline=deadline)
     require_storable(context, checksum)
     kind, reusable = _checksum_plan(reader.info.checksum, checksum)
-    # Where nothing else changes, it is to be encrypted anew.
+    # Where nothing else changes, it is to be encrypted again.
     onto_itself = (source.bucket, source.key) == (bucket, key) and _says_the_same(kept, reader.info.headers)
     alike = (checksum is None or reusable) and kept.storage_class == reader.info.headers.storage_class
     if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):

@@ -1,4 +1,4 @@
-"""Access keys from this node's copy of control: authentication never leaves the node."""
+"""Access keys from the local control state: authentication never leaves the node."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class _Opened:
 class ControlCredentials:
     """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their rows stay the same.
 
-    `guests` are keys that control does not know: those of this node's running self-test.
+    `guests` are keys that the control group does not know: those of this node's running self-test.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class ControlCredentials:
         answer = self._view.access_key(access_key)
         self._freshness.require()
         opened = self._opened.get(access_key)
-        if opened is not None and opened.answer is answer:  # the view answers anew after any change of a key or user
+        if opened is not None and opened.answer is answer:  # the view is renewed after any change of a key or user
             return opened.credential
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:

@@ -45,7 +45,7 @@ class DeletedKeys:
             await self.records.put(name, DeletedKey(bucket=row.name, through=through), secret=key)
 
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
-        """Yields the keys that a change may need, as rows with nothing else. It reads this node's copy of control."""
+        """Yields the keys that a change may need, as rows with nothing else. It reads the local control state."""
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
         first = folder + numbered(changed)
         for record in view.records(folder) if view.has_records(KIND) else ():

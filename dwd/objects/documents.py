@@ -30,7 +30,7 @@ from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
-"""Kinds that nodes of an earlier version of control would not go by."""
+"""Kinds that nodes with an earlier control version would ignore."""
 _REPLACES_VERSION = 17
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
 """Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
@@ -63,19 +63,19 @@ WRITES = {
 
 
 async def document(context: Context, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
-    """As control has it now; empty where there is none."""
+    """Reads the document from the control group. It is empty if there is none."""
     row = await bucket_for(context, caller, READS[kind], bucket, deadline=deadline)
     return await kept_document(context, row.name, kind, deadline=deadline)
 
 
 async def kept_document(context: Context, bucket: str, kind: str, *, deadline: float) -> bytes:
-    """Returns the document as control has it now, whoever asks."""
+    """Reads the document from the control group, without an access check."""
     answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
     return next((one.document for one in answer.documents if one.kind == kind), b"")
 
 
 def known_document(context: Context, bucket: str, kind: str) -> bytes:
-    """As this node's copy of control has it. Raises Unavailable where there is no copy."""
+    """Reads the document from the local control state. Raises Unavailable if there is no such state."""
     return context.meta.view.documents(bucket).get(kind, b"")
 
 
@@ -90,7 +90,7 @@ async def set_document(
 async def keep_document(
     context: Context, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
 ) -> None:
-    """Whoever asks. When this returns, this node's copy of control has the document."""
+    """Stores the document without an access check. On return, the local control state has it."""
     require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_told_by_feed(document)
@@ -109,7 +109,7 @@ async def keep_document(
             )
             break
         except Conflict as error:
-            if error.code == TOO_EARLY:  # a shard is raised a moment after control
+            if error.code == TOO_EARLY:  # a shard is raised a moment after the control group
                 raise upgrade_under_way() from error
             if not looks or error.code != "meta.document_changed":
                 raise
@@ -124,7 +124,7 @@ def _require_told_by_feed(rules: bytes) -> None:
 
 
 def _told(kind: str, document: bytes) -> str:
-    """Returns a document as the audit trail keeps it. The path of a webhook may be its secret."""
+    """Returns a document as the audit log keeps it. The path of a webhook may be its secret."""
     if document and (kind == NOTIFICATION or len(document) > TEXT_BYTES_MAX):
         return f"sha256:{sha256(document).hexdigest()}"
     return redact_text(document.decode(errors="backslashreplace"))[0]

@@ -37,7 +37,7 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
 
 
 async def is_user(context: Context, name: str, *, deadline: float) -> bool:
-    """Whether there is a user of that name: control itself says so where this node's copy knows none."""
+    """Returns whether the user exists. Asks the control group if the local state has no such user."""
     if context.meta.view.user(name) is not None:
         return True
     return (await context.meta.read(GetUser(name=name), deadline=deadline)).user is not None

@@ -28,7 +28,7 @@ def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *re
 
 
 async def first_receipt(proposing: Awaitable[Receipt]) -> Receipt:
-    """Return the receipt of the command, or of an earlier one of the same request."""
+    """Returns the receipt of the command, or of an earlier one of the same request."""
     try:
         return await proposing
     except DwError as error:

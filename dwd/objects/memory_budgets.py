@@ -58,8 +58,8 @@ class DownloadBudget:
         self.downloads -= 1
 
     def span_bytes(self) -> int:
-        """Return how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans cut
-        at multiples of it lie inside fragments.
+        """Returns how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans
+        cut at multiples of it lie inside fragments.
         """
         share = max(self.budget.limit // max(1, self.downloads), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1

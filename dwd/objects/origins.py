@@ -15,7 +15,7 @@ REQUEST_ID_CHARACTERS_MAX = 128
 def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns None where the bucket has no rules, and for what the cluster does by itself.
 
-    New rules give the bucket a new epoch. So a row that is newer than this node's copy of control may have some.
+    New rules give the bucket a new epoch. So a row that is newer than the local control state may have some.
     """
     view = meta.view
     if KIND not in view.documents(row.name) and (known := view.bucket(row.name)) and known.epoch >= row.epoch:

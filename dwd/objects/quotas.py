@@ -1,13 +1,13 @@
-"""How much room quotas leave for a write.
+"""Computes how much the quotas still allow a write to store.
 
 The shard that takes the write knows to the byte what it holds of the bucket (dwd.meta.core.shard.quotas). What lies
 elsewhere, in other shards and in other buckets of the same owner, is looked up here and may be a moment old: so much
 may a quota be passed by writes that go to several shards or buckets at once.
 
 Parts count once their upload is completed, so that an object can be replaced by an upload of its size. Until then they
-may take as much room again as the quota gives.
+may take as much space again as the quota gives.
 
-A quota over all regions counts each object once, wherever it lies. It judges the writes of clients, and never a copy
+A quota over all regions counts each object once, wherever it lies. It limits the writes of clients, and never a copy
 that comes from another region: two regions that have filled it at once must still converge.
 
 The bytes of conflict records are looked up here too. They count only against clients: neither a copy from another
@@ -36,11 +36,11 @@ FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
 """A shard without a leader holds up writes to others for so long, and then only the one write that looks."""
 OLD_SECONDS = 60.0
-"""What is known serves so much longer while it is looked up anew."""
+"""A cached value is served this much longer while it is refreshed."""
 REST_SHARE = 10.0
 """What took long to look up is believed that much longer."""
 KNOWN_MAX = 10_000
-"""Holders whose usage is remembered; past it all are looked up anew."""
+"""Holders whose usage is remembered; past it all are looked up again."""
 BLOCKS_SHARE = 2
 """So many times its quota a bucket or user may hold in blocks: once in objects, once in parts of unfinished uploads."""
 
@@ -107,7 +107,7 @@ class Quotas:
         return PermissionDenied(error.code, f"{error.message}; {more}", hint=error.hint)
 
     async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
-        """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no room for a part."""
+        """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federal_quota(holder, name).bytes)
             most = BLOCKS_SHARE * min(filter(None, limits), default=0)
@@ -119,8 +119,8 @@ class Quotas:
                 )
 
     async def _usage(self, holder: Holder, name: str, deadline: float) -> _Known:
-        """As it was a moment ago. While one writer looks it up anew the others go by what was known before. They wait,
-        until their own deadline, where that is old.
+        """Returns recent usage. While one writer refreshes it, the others use the cached value. If that is too old,
+        they wait until their own deadline.
         """
         epoch = self._meta.view.topology().shard_map.epoch
         if len(self._known) >= KNOWN_MAX or epoch != self._map_epoch:

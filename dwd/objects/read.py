@@ -1,13 +1,12 @@
 """Open and read: one linearizable look at the metadata, then verified bytes with one block fetched ahead.
 
-Invariants: a reader holds at most two spans, each at most a block, and all readers of a node share one room for what
-they hold (`dwd.objects.memory_budgets`): the more there are, the narrower the span of each, and a reader that finds no
-room soon goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow
-clients can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is
-tried again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be
-down.
-A block that cannot be read is looked up anew: repair and changes of profile move blocks while they are read. A read
-that waits for a device that hangs lends its room to others.
+Invariants: a reader holds at most two spans, each at most a block, and all readers of a node share one memory budget
+(`dwd.objects.memory_budgets`): the more there are, the narrower the span of each, and a reader that gets no memory soon
+goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow clients
+can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is tried
+again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be down. A
+block that cannot be read is looked up again: repair and changes of profile move blocks while they are read. A read that
+waits for a device that hangs yields its memory to others.
 """
 
 from __future__ import annotations
@@ -222,7 +221,7 @@ class Reader:
         return self._from_answer() if elsewhere else self._from_blocks()
 
     async def _from_answer(self) -> AsyncGenerator[list[Buffer], None]:
-        """Yields the bytes that came with the row, or that its lender has."""
+        """Yields the bytes that came with the row, or fetches them by read-through."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
         elif isinstance(self._answer, RemoteAnswer) and self._range.end > self._range.start:
@@ -240,7 +239,7 @@ class Reader:
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
     async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
-        """Fetches a span while the one before it is being sent, where the node has room. A lone one needs no task."""
+        """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
         under_way: deque[_Span] = deque()
         held, position, end = self._context.budgets.held, self._range.start, self._range.end
         blocks, more = deque(self._answer.blocks), self._answer.more
@@ -262,7 +261,7 @@ class Reader:
                 span.end()
 
     async def _next_span(self, blocks: deque[PlacedBlock], position: int) -> _Span:
-        """Cuts the next span from `blocks`, and drops those that are done. The span is narrow if there is no room."""
+        """Cuts the next span from `blocks`, and drops those that are done. The span is narrow if memory is short."""
         while blocks and blocks[0].end <= position:
             blocks.popleft()
         if not blocks or blocks[0].offset > position:
@@ -292,7 +291,7 @@ class Reader:
         return deque(answer.blocks), answer.more
 
     async def _fetch(self, span: _Span) -> list[Buffer]:
-        """Lends the span's room while its bytes are late. What is here and waits for its client is not lent."""
+        """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)
         pieces = await self._plain(span.placed, span.position, span.length)
@@ -372,7 +371,7 @@ class Reader:
             answer = await self._context.meta.read(query, deadline=deadline)
         except DwError:
             return None
-        found, row = answer.object, self._row  # a ruling on a conflict keeps the stamp of the write that it replaces
+        found, row = answer.object, self._row  # a conflict resolution keeps the stamp of the write that it replaces
         same = found and (found.modified, found.etag, found.sealing) == (row.modified, row.etag, row.sealing)
         if not same or not answer.blocks or answer.blocks[0].owned.stored == placed.owned.stored:
             return None

@@ -22,7 +22,7 @@ HOLD_SECONDS_MAX = 20.0
 """Less than clients wait for an answer. Their retries cover the rest of the minute that a switch may take."""
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
-"""Between two tries at a shard that is still closed, although the charter has opened the region."""
+"""The delay between tries at a shard that is still closed, although the federation config has opened the region."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ DRAFTED_FIELD = "drafted"
 """A field of errors: a draft took the write's blocks over, so the writer must not give them up."""
 STARTING = "this node has not asked the other regions yet whether its disks are old"
 BORROWED = LogIndex(0)
-"""Stands for the last change of a row that another region has lent."""
+"""Stands for the last change of a row that was read from another region."""
 
 
 class RemoteSource(Protocol):
@@ -149,7 +149,7 @@ class StrongWrites(Protocol):
     async def resume(
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
-        """Finishes the draft of a request that comes again, or repeats its verdict. Returns Receipt.existed."""
+        """Finishes the draft of a request that comes again, or repeats its outcome. Returns Receipt.existed."""
         ...
 
 

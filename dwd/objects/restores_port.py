@@ -11,7 +11,7 @@ from dwd.objects.regions_port import RemoteSource
 
 
 class Restores(Protocol):
-    """Lends versions that a restore has not placed yet."""
+    """Serves reads of versions that a running restore has not written yet."""
 
     def are_running(self) -> bool:
         """Returns whether `find` is worth a call. It asks nobody."""

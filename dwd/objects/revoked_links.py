@@ -1,4 +1,4 @@
-"""Presigned URLs that were revoked before their end. Control keeps a hash of each signature, which is no secret."""
+"""Presigned URLs revoked before they expire. The control group keeps a hash of each signature, which is no secret."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def link_id(signature: str) -> str:
 
 
 def is_revoked(view: ControlView, signature: str) -> bool:
-    """Answers from this node's copy of control, which caches the list."""
+    """Answers from the local control state, which caches the list."""
     revoked = view.records(f"{REVOKED_LINKS}/")
     path = f"{REVOKED_LINKS}/{link_id(signature)}" if revoked else ""
     return any(row.path == path for row in revoked)

@@ -18,11 +18,11 @@ class Screen(Protocol):
     """Every method refuses with PermissionDenied."""
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
-        """Judges a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
+        """Checks a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
         ...
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
-        """Judges the new tags of an object that exists."""
+        """Checks the new tags of an object that exists."""
         ...
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
@@ -30,5 +30,5 @@ class Screen(Protocol):
         ...
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
-        """Judges the ends of an upload's parts, in order. None stands for the bytes between two ends of one part."""
+        """Checks the ends of an upload's parts, in order. None stands for the bytes between two ends of one part."""
         ...

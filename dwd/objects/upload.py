@@ -135,7 +135,7 @@ class Upload:
                 for block in cutter.feed(chunk):
                     await self._write(block, tasks)
                     del block
-                del chunk  # no room counts it while the next one is waited for
+                del chunk  # no budget counts it while the next one is waited for
         rest = cutter.rest()
         self._single = not self._position
         if self._single and len(rest) <= self._inline_bytes_max:

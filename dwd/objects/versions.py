@@ -1,4 +1,4 @@
-"""Versions of an object: listed, deleted for good, locked, described anew."""
+"""Lists, permanently deletes and locks object versions, and changes their metadata."""
 
 from __future__ import annotations
 

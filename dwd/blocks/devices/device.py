@@ -80,7 +80,7 @@ class Device:
         self.reason = ""
         self.errors = 0
         self.lost_places = 0
-        """Where opening found fragments damaged, and 1 for an index that had to be made anew."""
+        """Counts the damaged locations found at opening, plus 1 if the index had to be rebuilt."""
         self.active = 0
         """Reads and writes of clients and repair under way."""
         self.poisoned = False

@@ -1,4 +1,4 @@
-"""Where a device's index lies, and how it is made anew."""
+"""Locates, opens and rebuilds a device's index."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class IndexPlace:
     read_only: bool
 
     def open(self) -> tuple[FragmentIndex, bool]:
-        """And whether it had to be made anew. Raises StorageFailed."""
+        """Also returns whether the index had to be rebuilt. Raises StorageFailed."""
         try:
             return FragmentIndex(self._path(), self.journal, vfs=self.options.vfs), False
         except IndexDamaged as error:

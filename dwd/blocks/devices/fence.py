@@ -3,7 +3,7 @@
 Beside it every shard has a fence (`FenceLayouts`): no row may begin to name a retired layout. That one keeps data
 readable; the device's keeps fragments from being written that no row will ever name.
 
-The file `fence.json` of a device: {"epoch": N}. A damaged one counts as none: control tells again at once.
+A device's file `fence.json`: {"epoch": N}. A damaged one is ignored: the control group gives the epoch at once.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 Repair is held up here, where the disk is, so that the repairs of all shards' leaders share one budget and every client
 counts, whichever node serves it. On its own ("auto") a device's rate moves by additive increase and multiplicative
 decrease: while the 99th percentile of clients' requests stays below twice what it is without repair, and the event loop
-is on time, it grows; else it shrinks. When clients come after a rest, repair slows down at once and what they wait is
-measured anew. Without clients it goes at the ceiling.
+is on time, it grows; else it shrinks. When clients come after a rest, repair slows down at once and their latency is
+measured again. Without clients it goes at the ceiling.
 
 Blocks that are one loss from unreadable have a bucket of their own that feedback cannot slow below a quarter of the
 ceiling: losing data is worse than waiting for it.

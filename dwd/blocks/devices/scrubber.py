@@ -71,7 +71,7 @@ class DeviceScrub:
         return self._rate
 
     async def load(self) -> None:
-        """What an earlier daemon noted; nothing when it cannot be read: then a pass begins anew."""
+        """Loads the progress that an earlier daemon saved. If that is unreadable, the pass starts over."""
         if not self._loaded:
             self.state = await self.device.run(self._read_state)
             self._loaded = True

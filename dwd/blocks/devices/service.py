@@ -33,7 +33,7 @@ CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
 DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others."""
 PIECE_SECONDS = 60.0
-"""How long a worker's next piece waits for room."""
+"""How long a worker's next piece waits for memory."""
 
 
 class LocalFragments:
@@ -184,7 +184,7 @@ class LocalFragments:
 
     @asynccontextmanager
     async def piece(self, device: DeviceId, size: int) -> AsyncIterator[None]:
-        """Room for the next piece that a worker has in memory of a device. Raises Busy."""
+        """Reserves memory for the next piece that a worker reads from a device. Raises Busy."""
         async with self.background.holding(size, deadline=self.background.soon(PIECE_SECONDS), line=device):
             yield
 

@@ -63,7 +63,7 @@ class CompactionWorker:
         self._local, self._on_bad = local, on_bad
         self._under_way: dict[DeviceId, tuple[Volumes, Compaction]] = {}
         self._short = False
-        """A device nears its reserve, had no room for what was to be moved, or has a purge that waits."""
+        """A device nears its reserve, had no space for what was to be moved, or has a purge that waits."""
 
     @property
     def idle_seconds(self) -> float:
@@ -91,7 +91,7 @@ class CompactionWorker:
             share = await device.sparse_below()
             self._short |= share > LIVE_SHARE
             purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
-            if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs room too
+            if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
                 segment = await sparse_volume(volumes, live_share_min=share)
             if segment is None:
                 if purge is None or shards is None:

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 async def run_all(calls: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
-    """Run calls that handle their own errors, and return what each returned. A lone call costs no task."""
+    """Runs calls that handle their own errors, and returns their results. A lone call costs no task."""
     if len(calls) == 1:
         return [await calls[0]]
     async with asyncio.TaskGroup() as group:
@@ -28,7 +28,7 @@ async def run_all(calls: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
 async def update_rows(
     catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
 ) -> list[DwError | None]:
-    """Swap rows, and return for each what `BlockCatalogue.update_block` would have raised.
+    """Swaps rows, and returns for each what `BlockCatalogue.update_block` would have raised.
 
     One command makes them all, up to the first that is refused. From there they go one by one, to learn each reason.
     No swap that may have been made is sent again: the row may since have come back to what it was.

@@ -1,7 +1,7 @@
-"""Blocks follow their objects into another storage class: they are stored anew as the class wants it.
+"""Re-encodes blocks when their objects move to another storage class.
 
-The shard remembers which are due (dwd.meta.core.shard.classes). Each is readable all the while; who reads, deletes or
-repairs it meanwhile need not know (dwd.blocks.healing.reencode). A class may have a depot: then its blocks go there.
+The shard remembers which are due (dwd.meta.core.shard.classes). They stay readable, and concurrent reads, deletes and
+repairs are unaffected (dwd.blocks.healing.reencode). If a class has a remote tier, its blocks go there.
 """
 
 from __future__ import annotations
@@ -56,8 +56,8 @@ class ClassWorker:
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _page(self, group: GroupId) -> bool:
-        """The next blocks that are due; whether to look again soon. What cannot be read now stays due. What is stored
-        anew is settled at the next look, which sees for which class it is by then.
+        """Handles the next due blocks and returns whether to run again soon. Unreadable blocks stay due. Re-encoded
+        ones are settled in the next run, which checks their class again.
         """
         position, after = self._catalogue.position(group), self._after.get(group, FROM_THE_START)
         page = await self._meta.read_group(group, DueBlocks(after=after, limit=PAGE), deadline=self._soon(CALL_SECONDS))
@@ -79,7 +79,7 @@ class ClassWorker:
                 except Unavailable as error:
                     if error.code != AWAY:
                         raise
-                    away = error  # the others do not wait for a depot
+                    away = error  # the others do not wait for a remote tier
             else:
                 settled.setdefault(owned.storage_class, []).append(owned.stored.block)
         for storage_class, blocks in settled.items():
@@ -92,9 +92,7 @@ class ClassWorker:
         return page.more or anew
 
     def _effective(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
-        """How the block is to be stored now, as `aim`; None where its bucket is not known: this node has yet to hear of
-        it, or it is being deleted.
-        """
+        """Returns the block's `target_profile`, or None if its bucket is not known here yet or is being deleted."""
         bucket = self._meta.view.bucket(owned.bucket)
         topology = self._meta.view.topology()
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)

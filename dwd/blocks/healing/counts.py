@@ -58,8 +58,8 @@ class WalkCounts:
     exposed: dict[BlockId, int] = field(default_factory=dict)
     """When each block became exposed, in Unix milliseconds."""
     survives: dict[str, Counter[int]] = field(default_factory=dict)
-    """By bucket, the blocks seen by how many more devices may be lost; of a shard, and of some buckets if there are too
-    many.
+    """Block counts by bucket and by how many more devices may be lost. It covers one shard, and only some buckets if
+    there are too many.
     """
     degraded_buckets: set[str] = field(default_factory=set)
     """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""

@@ -50,8 +50,8 @@ class Remaining:
 async def remaining_on(
     meta: Shards, topology: Topology, devices: Collection[DeviceId], *, deadline: float
 ) -> Remaining:
-    """Which live blocks the rows of all shards place on `devices`. Every count is a linearizable read; a block that
-    moves between two of them is counted at its old place or not at all.
+    """Counts the live blocks that the rows of all shards place on `devices`. Every count is a linearizable read; a
+    block that moves between two of them is counted at its old place or not at all.
 
     Raises Unavailable, DeadlineExceeded (then nothing is known).
     """
@@ -120,7 +120,7 @@ async def _loaned(
 
 
 def slots_of(layout: Layout, devices: Iterable[DeviceId]) -> tuple[bytes, ...]:
-    """For `CountPlaced`: where in each partition's list the devices stand; as many ranks as a partition has of them."""
+    """Returns the devices' positions in each partition, for `CountPlaced`: one rank for each that a partition has."""
     wanted = frozenset(devices)
     numbers = {at for at, device in enumerate(layout.devices) if device.device in wanted}
     if not numbers:

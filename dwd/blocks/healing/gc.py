@@ -1,6 +1,6 @@
 """Collecting what nobody refers to any more: blocks given up by metadata, and what broken writes left behind.
 
-Blocks in depots are deleted by the same rows: one stays until the depot has said that the block is gone.
+The same rows delete blocks in remote tiers. A row stays until the tier confirms that the block is gone.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class GcWorker:
         options: GcOptions | None = None,
         depots: TierStore | None = None,
     ) -> None:
-        """`depots` None: what is given up there stays."""
+        """Without a tier store, garbage in remote tiers is not deleted."""
         self._catalogue, self._topology, self._fragments, self._clock = catalogue, topology, fragments, clock
         self._tiers = depots
         self._options = options or GcOptions()
@@ -162,7 +162,7 @@ class GcWorker:
         return tuple(block for block, left_over in owing.items() if not left_over)
 
     def _devices(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
-        """Where fragments may be: their own places and where they are on loan. None: the layout is not known here."""
+        """Returns the devices that may hold fragments, substitutes included, or None if the layout is unknown here."""
         layout = self._topology.layout_of(row.layout_epoch)
         if layout is None:
             return None

@@ -79,7 +79,7 @@ class HealQueue:
         return len(self._items)
 
     def offer(self, item: Item) -> bool:
-        """Take it in unless it is parked or being worked on. False: there is no room among the more urgent ones."""
+        """Queues the block unless it is deferred or in progress. Returns False if more urgent ones fill the queue."""
         block = item.block
         rests = self.parked.get(block)
         if block in self._working or (rests is not None and rests.again_at > self._clock.monotonic()):

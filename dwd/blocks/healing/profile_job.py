@@ -1,9 +1,9 @@
-"""The job `bucket.profile`: a bucket gets another policy, and what it holds is stored anew under it, while it is used.
+"""The job `bucket.profile` changes a bucket's policy and re-encodes its blocks while the bucket is in use.
 
-Steps: the policy is set in control; every shard that owns keys of the bucket is told its new epoch, so that nobody
-writes by the old policy any more (what was already written by it is taken in saying what it should be, and stored anew
-later); then all block rows are walked, and what is stored otherwise is stored anew, paced, some blocks side by side.
-Objects inside their commands have no blocks and stay as they are.
+Steps: the policy is set in the control group; every shard that owns keys of the bucket is told its new epoch, so that
+nobody writes by the old policy any more (what was already written by it is accepted with its target profile noted, and
+re-encoded later); then all block rows are walked, and what is stored otherwise is re-encoded, paced, some blocks at a
+time. Objects inside their commands have no blocks and stay as they are.
 
 Idempotent: a block that is as it should be is passed over, so a runner may begin again anywhere. A block that was
 deleted, overwritten or repaired meanwhile is left to whoever did that; passes are repeated until one finds nothing to
@@ -48,7 +48,7 @@ BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
 """Rows of a page: so many blocks may be walked again by another runner."""
 AT_ONCE = 2
-"""Blocks stored anew side by side: each holds the block and its fragments in memory."""
+"""How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5
 
@@ -135,8 +135,8 @@ class ProfileKind:
             await self._store_anew(job)
 
     async def verify(self, job: RunningJob) -> None:
-        """No block of the bucket is in another profile: counted by walking once more. What was taken in meanwhile is
-        stored anew, and the walk begins again.
+        """Walks the bucket once more to check that no block has another profile. Blocks that arrived meanwhile are
+        re-encoded, and the walk starts over.
         """
         if STORE not in job.plan.steps:
             return
@@ -211,7 +211,7 @@ class ProfileKind:
         return answer.blocks, moved, answer.more
 
     async def _convert(self, job: RunningJob, walk: Walk, page: tuple[OwnedBlock, ...], policy: Policy) -> Walk:
-        """Store anew what needs it. Raises the first error that may pass, once the others had their turn."""
+        """Re-encodes the blocks that need it. Raises the first transient error after all were tried."""
         due = [owned for owned in page if not self._is_as_it_should_be(owned, policy)]
         gate = asyncio.Semaphore(AT_ONCE)
         passing: list[DwError] = []
@@ -246,7 +246,7 @@ class ProfileKind:
         )
 
     async def _one(self, job: RunningJob, group: GroupId, owned: OwnedBlock, policy: Policy) -> bool:
-        """True: the block was stored anew."""
+        """Returns whether the block was re-encoded."""
         old = owned.stored
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         if old.profile == scheme.scheme:
@@ -279,7 +279,7 @@ class ProfileKind:
         return (owned.stored.profile, owned.stored.wanted) == (scheme.scheme, wanted)
 
     async def _bucket(self, name: str) -> BucketRow:
-        """As control has it now. Raises NotFound, Conflict while it is being deleted."""
+        """Reads the bucket from the control group. Raises NotFound, or Conflict while it is being deleted."""
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
         if row is None:
             raise NotFound("objects.no_such_bucket", f"there is no bucket {name[:64]!r}")

@@ -63,7 +63,7 @@ class Rebuilds(Protocol):
     """Reaches the `Rebuilder` of other nodes."""
 
     async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Have the node carry out the order. Raises Unavailable and DeadlineExceeded when it does not answer. Any
+        """Has the node carry out the order. Raises Unavailable and DeadlineExceeded when it does not answer. Any
         other DwError means that it declines, as a node of an earlier release does with VersionRefused.
         """
         ...

@@ -38,7 +38,7 @@ class BlockState:
 
     @property
     def redundant(self) -> bool:
-        """Every fragment is where the row says and sound, and none is on loan."""
+        """Every fragment is where the row says and sound, and none is on a substitute."""
         return not self.stored.needs_repair and all(s is FragmentState.SOUND for _, s in self.fragments)
 
     @property

@@ -57,7 +57,7 @@ class Outcome(Enum):
     WHOLE = "whole"
     """Every fragment is where it belongs."""
     BETTER = "better"
-    """Something was done, something is still on loan or away."""
+    """The block was partly repaired. Some fragment is still on a substitute or unreachable."""
     WAITING = "waiting"
     """Nothing can be done before devices come back or the layout changes."""
     GONE = "gone"

@@ -1,6 +1,6 @@
 """Heals what the walk found, most urgent first, over all shards led here; and makes durable what reads found wrong.
 
-What fails parks with a reason and is tried again later; it never stops the rest. Every attempt is in the ledger.
+A failed repair is deferred with a reason and retried later. It never blocks others. Every attempt is in the repair log.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The walk over the catalogue: from the block rows of the shards led here comes everything that is to be healed.
 
-One pass over a shard finds, row by row, what is missing, dead, on loan, or placed by an older layout
+One pass over a shard finds, row by row, what is missing, dead, on a substitute, or placed by an older layout
 (`dwd.blocks.healing.core.needs`), hands it to the queue of repairs, advances rows whose fragments need not move, asks
 devices that came back whether they hold what the rows say (`dwd.blocks.healing.presence`), and counts how the blocks
 stand.
@@ -9,7 +9,7 @@ While every device is up and every row names the newest layout, only rows that s
 can need anything, and they stand in an index of their own. Else all rows are walked by partition, page by page: again
 from the start when devices or layouts change, and again after a rest that grows with what a walk costs.
 
-It is woken by every change of control, so whoever changes devices or layouts has only to wait.
+It is woken by every change of the control state, so whoever changes devices or layouts has only to wait.
 """
 
 from __future__ import annotations
@@ -189,7 +189,7 @@ class Walker:
         return Progress.BUSY if busy else Progress.IDLE
 
     def verdict(self, row: StoredBlock) -> BlockNeeds | None:
-        """Judges one block as a walk would now. None: its layout is not known here."""
+        """Returns what a walk would find for one block now, or None if its layout is unknown here."""
         return self._judge(row, self._world())
 
     def _world(self) -> ClusterState:

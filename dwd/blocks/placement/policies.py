@@ -17,8 +17,8 @@ from dwd.blocks.placement.settings import CLASS_PLACES
 
 
 def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
-    """What objects of the class ask of the devices here, in a bucket of that policy; empty: the standard class. Blocks
-    of a class that has a depot are stored as the class means by itself, until they are there.
+    """Returns the local policy for a storage class in a bucket with that policy. Empty means the standard class. Blocks
+    of a class with a remote tier use the class's default until they are moved there.
     """
     if not storage_class:
         return bucket
@@ -27,7 +27,7 @@ def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
 
 
 def class_remote_tier(storage_class: str, stored: Stored) -> str:
-    """The scheme of the depot where blocks of the class are kept; empty: it has none."""
+    """Returns the scheme of the class's remote tier, or an empty string if it has none."""
     scheme = _class_place(storage_class, stored)
     return scheme if is_remote_tier(scheme) else ""
 

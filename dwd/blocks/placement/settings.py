@@ -52,4 +52,4 @@ CLASS_PLACES = {
     for name in STORAGE_CLASSES
     if name != STANDARD
 }
-"""Each storage class has a setting. Its value is a profile or a depot's scheme; None keeps the class's default."""
+"""Each storage class has a setting: a profile, a remote tier's scheme, or None for the class's default."""

@@ -1,5 +1,5 @@
-"""The cluster as the block store sees it: devices, who is up, and the layouts. Implemented over the node's copy of
-control; an in-memory twin serves the tests.
+"""The cluster as the block store sees it: devices, who is up, and the layouts. Implemented over the node's copy of the
+control state; an in-memory fake serves the tests.
 """
 
 from __future__ import annotations

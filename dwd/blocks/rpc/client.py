@@ -1,6 +1,6 @@
 """Fragments of other nodes, on long-lived streams: small requests of many callers share one, large ones another.
 
-What clients wait for and background work (repair, verifying, deleting) have streams and room of their own: neither
+What clients wait for and background work (repair, verifying, deleting) have streams and budgets of their own: neither
 stands in the other's queue, and a message never carries both. A large payload on the stream of the small ones would
 hold up everything behind it; a call of its own, large or small, costs each side about a millisecond more than a message
 on a stream (docs/design/performance.md). A broken stream fails what waits on it (`Unavailable`: every request here may
@@ -76,7 +76,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class RemoteFragments:
-    """`NodeFragments` over bulk lanes or gRPC. Owned by one event loop."""
+    """`NodeFragments` over bulk sockets or gRPC. Owned by one event loop."""
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         self._channels, self._clock, self._dialer = channels, clock, dialer or BulkDialer(channels)
@@ -158,7 +158,7 @@ class RemoteFragments:
         answer_bytes: int = 0,
         traced: _Traced | None = None,
     ) -> Awaitable[T]:
-        """Return a plain future unless the request has to wait for room. `bulk` is the size of the payload."""
+        """Returns a plain future unless the request has to wait for the memory budget. `bulk` is the payload size."""
         way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
 

@@ -2,7 +2,7 @@
 
 Invariants: what came in one message is carried out and answered one by one, for its own purpose; puts of one device and
 purpose share an append, and none of them fails for another. Of what is received for background work, no more is taken
-from the wire than there is room for; of answers, no more is made than a peer takes.
+from the wire than the memory budget allows; of answers, no more is made than a peer takes.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class FragmentServer:
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="fragments of repair")
 
     def add_to(self, server: RpcServer, bulk: BulkListener | None = None) -> None:
-        """Register the service before the server starts. With `bulk` it offers lanes too."""
+        """Registers the service before the server starts. With `bulk` it offers bulk sockets too."""
         methods: dict[str, grpc.RpcMethodHandler[Any, Any]]
         methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
         if bulk is not None:
@@ -211,8 +211,8 @@ class _Requests:
         stream.carry_out(call, partial(self._server.get, request))
 
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
-        """Those of repair wait for room before anything more is read, where nobody but repair uses the stream (a node
-        of an earlier version mixes them: then they are told to come again).
+        """On a stream that only repair uses, waits for memory before reading more. An older node mixes repair with
+        other requests; then its repair requests are told to retry.
         """
         for group in groups:
             size = sum(len(put.fragment.content) for put in group)

@@ -2,9 +2,9 @@
 
 Service dwd.blocks.v1.Fragments, identity serializers:
 
-    Exchange   stream  bundles of requests -> bundles of responses, in any order
-    Lane       stream  offers a bulk lane (dwd.net.rpc.bulk), which then carries the same
-    bundle     entries, as dwd.net.rpc.exchange.core.batches has them, each a request or a response
+    Exchange   stream  batches of requests -> batches of responses, in any order
+    Lane       stream  offers a bulk socket (dwd.net.rpc.bulk), which then carries the same
+    batch      entries, as dwd.net.rpc.exchange.core.batches has them, each a request or a response
 
 Request (big-endian): [op u8][device u64][milliseconds left u32] then
 

@@ -21,7 +21,7 @@ NODE, SUCCESSOR = "node", "successor"
 
 @frozen
 class Details:
-    """Of a plan; ids in hex. `dead`: what the node holds is given up and rebuilt."""
+    """The details of a plan, with ids in hex. `dead` means that the node's data is given up and rebuilt."""
 
     node: str
     name: str
@@ -47,8 +47,8 @@ def encode_details(details: Details) -> bytes:
 
 
 def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, name: str = NODE) -> NodeRow:
-    """The node that the argument `name` is about. Raises InvalidArgument, NotFound, and Conflict while another job is
-    about the same node; asked for once more, the same one is no other.
+    """Returns the node that the argument `name` refers to. Raises InvalidArgument, NotFound, and Conflict while another
+    job works on that node. A repeated request for the same job is no conflict.
     """
     wanted = arguments.get(name, "")
     if not wanted:

@@ -60,7 +60,7 @@ class DeviceDrainKind:
         )
 
     async def _room(self, takers: list[DeviceView], held: Remaining, *, force: bool) -> tuple[str, ...]:
-        """Raises SafetyRefused where the others have no room for it."""
+        """Raises SafetyRefused if the other devices lack the space for its data."""
         spaces = await self._survey.fleet.spaces()
         free = sum(spaces[view.device].free for view in takers if view.device in spaces)
         if free >= held.bytes:
@@ -102,8 +102,8 @@ class DeviceDrainKind:
             raise Conflict("device.taken_back", f"{name} was taken back meanwhile")
 
     async def _place_without(self, job: RunningJob, device: DeviceId) -> None:
-        """By the layout worker; by the job where operators make layouts. Asked at each look: operators may apply one
-        that still names the device, or begin to make layouts.
+        """Leaves the layout to the layout worker, unless operators manage layouts. It runs at each poll, since
+        operators may apply a layout that still names the device, or switch to manual layouts.
         """
         survey = self._survey
         present = survey.layout()
@@ -186,18 +186,18 @@ class DeviceUndrainKind:
         job.conclude(f"{decode_device(job.plan)[1]} takes data again, as the next layout says")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Taken back is taken back."""
+        """Cancelling undoes nothing."""
         del job
 
 
 async def remaining(survey: Survey, device: DeviceId) -> Remaining:
-    """What rows place on the device. Raises Unavailable."""
+    """Returns what rows place on the device. Raises Unavailable."""
     deadline = survey.clock.monotonic() + ASK_SECONDS
     return await remaining_on(survey.meta, survey.topology, (device,), deadline=deadline)
 
 
 async def row_now(survey: Survey, device: DeviceId) -> DeviceRow | None:
-    """As control says now."""
+    """Reads the current row from the control group."""
     deadline = survey.clock.monotonic() + READ_SECONDS
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 

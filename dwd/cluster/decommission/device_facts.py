@@ -1,4 +1,4 @@
-"""What the jobs of devices share: the device that is meant, and what others tell of devices."""
+"""Helpers for device jobs: they resolve the device argument and collect what nodes report about devices."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ DEVICE = "device"
 
 @frozen
 class ScrubProgress:
-    """Of one device. `order` is that of the pass under way or of the last one; `answered`: its node did, and it
-    serves.
+    """The scrub progress of one device. `order` identifies the current or last pass. `answered` means that its node
+    replied and the device is serving.
     """
 
     device: DeviceId
@@ -37,7 +37,7 @@ class ScrubProgress:
 
 class DeviceFleet(Protocol):
     async def devices(self, order: str) -> Mapping[DeviceId, ScrubProgress]:
-        """All devices of control, as their nodes tell."""
+        """Returns all registered devices, as their nodes report them."""
         ...
 
     async def order_scrub(
@@ -48,9 +48,7 @@ class DeviceFleet(Protocol):
 
 
 def device_of(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
-    """The device that the argument names, by its id or an unmistakable beginning of it. Raises InvalidArgument,
-    NotFound.
-    """
+    """Finds the argument's device by its id or a unique prefix. Raises InvalidArgument or NotFound."""
     text = arguments.get(DEVICE, "")
     if set(arguments) - {DEVICE} or not text:
         raise InvalidArgument("device.arguments", f"say which {DEVICE}, and nothing else")
@@ -67,12 +65,12 @@ def encode_device(row: DeviceRow, name: str, *, forced: bool = False) -> bytes:
 
 
 def decode_device(plan: JobPlan) -> tuple[DeviceId, str]:
-    """And what people call it."""
+    """Returns the device's id and its display name."""
     facts = json.loads(plan.details)
     return DeviceId(parse_hex_id(facts["device"])), facts["name"]
 
 
 def is_forced(plan: JobPlan) -> bool:
-    """Whether an operator was told of the harm, and wants it done."""
+    """Returns whether the operator was warned of the harm and chose to proceed."""
     forced: bool = json.loads(plan.details)["forced"]
     return forced

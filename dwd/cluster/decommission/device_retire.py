@@ -47,7 +47,7 @@ class DeviceRetireKind:
         )
 
     async def _refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:
-        """Why it should stay: nothing is lost with a device that is empty and gets nothing new, or is lost anyway."""
+        """Returns why the device should stay. It may go if it is empty and takes no new data, or is already lost."""
         if row.state is DeviceState.LOST:
             return None
         hint = f"`dwctl device drain {row.device:016x}` empties it; --force gives up what it holds"
@@ -63,7 +63,7 @@ class DeviceRetireKind:
         return None
 
     async def run(self, job: RunningJob) -> None:
-        """Judged once more: somebody may have taken it back since the plan."""
+        """Checks again, since the device may have been reactivated after planning."""
         device, name = decode_device(job.plan)
         row = await row_now(self._survey, device)
         if row is not None and row.state is not DeviceState.RETIRED and not is_forced(job.plan):
@@ -81,7 +81,7 @@ class DeviceRetireKind:
         job.conclude(f"{name} left the cluster; next: {self._next(device)}")
 
     def _next(self, device: DeviceId) -> str:
-        """What an operator does with the disk, and with a node that has no other."""
+        """Tells the operator what to do with the disk, and with a node that has no other."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
         reuse = (
@@ -95,5 +95,5 @@ class DeviceRetireKind:
         return f"{reuse}; {node_name(topology, row.node)} has no other device: add one, or `dwctl node drain` it"
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Given up is given up."""
+        """A retired device stays retired."""
         del job

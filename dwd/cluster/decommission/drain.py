@@ -1,10 +1,10 @@
 """Kind "node.drain": a node is emptied, of votes and of data, and serves clients on. Kind "node.undrain": it is taken
 back.
 
-    stop giving it anything new   standing DRAINING: no vote, no place in new layouts
+    stop giving it anything new   state DRAINING: no vote, no place in new layouts
     move its replicas             until no group has a member there
     move its data                 until no row places anything there
-    note that it is drained       standing DRAINED: it may be removed, or taken back
+    note that it is drained       state DRAINED: it may be removed, or taken back
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ class UndrainKind:
             await job.wait(POLL_SECONDS)
 
     def _is_placed(self, details: Details) -> bool:
-        """Or it is for operators to place it, or it has no device that takes data."""
+        """Is also true if operators manage layouts, or the node has no device that takes data."""
         if not AUTOMATIC_LAYOUT.of(self._survey.meta.view.topology()):
             return True
         layout = self._survey.layout()
@@ -128,5 +128,5 @@ class UndrainKind:
         job.conclude(f"{details.name} is active; data comes to it as the layout says")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Taken back is taken back: nothing half done is left."""
+        """Cancelling undoes nothing, and leaves nothing half done."""
         del job

@@ -41,12 +41,12 @@ class Survey:
         self.clock = clock
 
     async def departure(self, node: NodeRow, *, dead: bool, successor: NodeRow | None = None) -> Departure:
-        """What the node's leaving would mean now. Raises Unavailable, DeadlineExceeded."""
+        """Predicts the effects of the node leaving now. Raises Unavailable or DeadlineExceeded."""
         facts = await self.facts(node.node)
         return await self.aside(partial(plan_departure, facts, node, dead=dead, successor=successor))
 
     async def aside(self, work: Callable[[], T]) -> T:
-        """Long computations, off the event loop."""
+        """Runs a long computation off the event loop."""
         return await asyncio.to_thread(work)
 
     async def settled_groups(self) -> tuple[GroupFacts, ...]:
@@ -80,18 +80,18 @@ class Survey:
         return policies_in_use(self.meta.view)
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
-        """All that the node has or had, given up or not."""
+        """Returns all devices that the node has or had, including those given up."""
         return tuple(row.device for row in self.meta.view.topology().devices if row.node == node)
 
     async def remaining(self, node: NodeId) -> Remaining:
-        """What rows still place on the node's devices."""
+        """Returns what rows still place on the node's devices."""
         devices = self.devices(node)
         if not devices:
             return Remaining()
         return await remaining_on(self.meta, self.topology, devices, deadline=self.clock.monotonic() + ASK_SECONDS)
 
     def layout(self) -> Layout | None:
-        """The newest; None before the first."""
+        """Returns the newest layout, or None if there is none yet."""
         try:
             return self.topology.layout()
         except Unavailable:

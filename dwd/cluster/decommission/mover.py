@@ -150,7 +150,7 @@ class Mover:
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
     def _placed(self, node: NodeId) -> bool:
-        """Whether the newest layout still names devices of the node: then new blocks would still go there."""
+        """Returns whether the newest layout still names devices of the node: then new blocks would still go there."""
         layout = self._survey.layout()
         return layout is not None and any(device.node == node for device in layout.devices)
 
@@ -195,8 +195,8 @@ def repair_blocker(takers: int) -> str:
 
 
 def _stays(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
-    """Whether the node is still a member, or nobody can tell. Also while a change of members is under way."""
-    if not group.leader:  # a cluster can live on after all replicas of its audit trail were lost
+    """Returns True if the node is still a member, if that is unknown, or during a membership change."""
+    if not group.leader:  # a cluster can live on after all replicas of its audit log were lost
         return group.group != AUDIT_GROUP or bool(group.configuration.members)
     member = group.configuration.on_node(node)
     if member is None:

@@ -1,4 +1,4 @@
-"""What jobs of nodes ask of the other nodes. Everything else they read in this node's copy of control."""
+"""The calls that node jobs make to other nodes. They read everything else from the local control state."""
 
 from __future__ import annotations
 
@@ -13,9 +13,7 @@ class Fleet(Protocol):
     """Raises what calls raise; nodes that do not answer are left out."""
 
     async def groups(self) -> tuple[GroupFacts, ...]:
-        """Every group there should be, as its leader sees it; one that nobody tells of has neither leader nor
-        members.
-        """
+        """Returns every expected group as its leader sees it. An unreported one has no leader or members."""
         ...
 
     async def spaces(self) -> Mapping[DeviceId, Space]: ...

@@ -89,7 +89,7 @@ class RemoveKind:
                 raise InvariantViolation(f"node.remove has no step {job.step}")
 
     async def _give_up(self, job: RunningJob, details: Details) -> None:
-        """What is LOST or RETIRED stays so; a node that is already gone needs nothing."""
+        """Leaves LOST and RETIRED devices as they are. Does nothing if the node is already gone."""
         row = await self._mover.row(details.node_id)
         if row is None:
             return
@@ -113,7 +113,7 @@ class RemoveKind:
 
 
 async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> None:
-    """Of a dead node LOST, of an empty one RETIRED."""
+    """Marks the devices of a dead node LOST, and those of an empty node RETIRED."""
     state = DeviceState.LOST if details.dead else DeviceState.RETIRED
     reason = "its node is gone for good" if details.dead else "its node was drained"
     for device in mover.living_devices(details.node_id):
@@ -121,7 +121,7 @@ async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> No
 
 
 async def take_back(job: RunningJob, mover: Mover, details: Details) -> None:
-    """After a cancelled departure: the node is active again unless all it had is given up."""
+    """Reactivates the node after a cancelled departure, unless all its devices were given up."""
     row = await mover.row(details.node_id)
     if row is not None and row.standing is NodeStanding.DRAINING and mover.living_devices(details.node_id):
         await mover.stand(job, details.node_id, NodeStanding.ACTIVE)

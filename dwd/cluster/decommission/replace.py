@@ -1,6 +1,6 @@
 """Kind "node.replace": a new node takes the place of an old one, which leaves.
 
-stop giving it anything new   standing DRAINING; of a dead one the devices are LOST
+stop giving it anything new   state DRAINING; of a dead one the devices are LOST
 give its places away          a layout in which the new node's devices stand where the old ones did, as far as they
                               stand nowhere yet: then nothing else moves
 move its replicas             until no group has a voter there

@@ -84,8 +84,8 @@ class ScrubKind:
             await job.wait(POLL_SECONDS)
 
     def _first(self, job: RunningJob, wanted: Mapping[DeviceId, NodeId]) -> JobId | None:
-        """An older scrub of some of the devices: a device keeps one order, so two at once would begin it anew for
-        ever.
+        """Finds an older scrub of any of the devices. A device keeps only one request, so two concurrent scrubs would
+        restart each other forever.
         """
         for row in self._meta.view.live_jobs():
             is_older = row.kind == self.name and row.job < job.id and row.state is not JobState.PAUSED
@@ -96,7 +96,7 @@ class ScrubKind:
     async def _order(
         self, job: RunningJob, order: str, told: Mapping[DeviceId, ScrubProgress], left: Mapping[DeviceId, NodeId]
     ) -> set[NodeId]:
-        """Of devices that have not begun; the nodes that took no order."""
+        """Requests a scrub of the devices that have not begun. Returns the nodes that did not accept it."""
         full, silent = job.arguments.get(SPEED) == FULL, set[NodeId]()
         for node in set(left.values()):
             mine = [d for d in left if left[d] == node and not (d in told and told[d].order == order)]
@@ -108,7 +108,7 @@ class ScrubKind:
         return silent
 
     async def verify(self, job: RunningJob) -> None:
-        """The last look said that all was read; who took over after it says once more what was found."""
+        """The last poll showed that all was read. A node that took the job over since reports the findings again."""
         wanted, order = _wanted(job.plan), f"job-{job.id}"
         told, topology = await self._fleet.devices(order), self._meta.view.topology()
         if all(_is_over(topology, device, told.get(device)) for device in wanted):
@@ -147,7 +147,7 @@ def _seen(told: Mapping[DeviceId, ScrubProgress], wanted: Mapping[DeviceId, Node
 
 
 def _is_over(topology: Topology, device: DeviceId, told: ScrubProgress | None) -> bool:
-    """Read to its end, or given up meanwhile: then there is nothing to read."""
+    """Returns whether the device was read completely, or was given up and has nothing to read."""
     row = topology.device(device)
     return row is None or row.state in FINAL_STATES or (told is not None and told.done)
 

@@ -1,7 +1,7 @@
 """Tells the elections that this node won: one event for all groups that it took over from the same node.
 
-A new leader is there before control calls the old one down. So an election is told once it is known what became of the
-former leader: control says that it is down, or it still speaks. That puts the cause before its effect.
+A new leader is elected before the control group marks the old one down. So an election is reported only once the former
+leader is either marked down or heard from. That puts the cause before its effect.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.raft.host.leadership import NO_NODE, Election
 GATHER_SECONDS = 3.0
 """Elections of so long a time go into one event."""
 PATIENCE_SECONDS = 12.0
-"""A new leader of control calls a silent node down well before this."""
+"""A new control leader calls a silent node down well before this."""
 HEARD_SECONDS = 1.5
 GROUPS_MAX = 1_000
 """One event has at most so many groups as its subjects."""

@@ -1,7 +1,7 @@
 """Tells repairs in bulk: one event when a run of them has begun, and one when it is over.
 
 A run is over once nothing was repaired and nothing waited for QUIET_SECONDS. Runs of fewer than BULK_BLOCKS are left to
-the ledger (`dwctl heal list`), which knows every single block.
+the repair log (`dwctl heal list`), which knows every single block.
 """
 
 from __future__ import annotations

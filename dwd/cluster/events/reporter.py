@@ -1,7 +1,7 @@
-"""Sends this node's events to control, one at a time.
+"""Sends this node's events to the control group, one at a time.
 
-Invariant: all nodes together send control about EVENTS_PER_SECOND events at most, whatever happens to them. Meanwhile
-each source adds up what it sees, in memory that the number of groups bounds.
+Invariant: all nodes together send the control group about EVENTS_PER_SECOND events at most, whatever happens to them.
+Meanwhile each source adds up what it sees, in memory that the number of groups bounds.
 
 Hazard: what a node has not sent yet is lost when it stops.
 """

@@ -1,4 +1,4 @@
-"""Says that this node's daemon started. A restart of a few seconds leaves no other trace in control."""
+"""Reports that this node's daemon started. A brief restart leaves no other trace in the control group."""
 
 from __future__ import annotations
 

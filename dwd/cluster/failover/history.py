@@ -1,7 +1,7 @@
 """The records of failovers inside this region, and the rule that they take turns.
 
 Invariant: of two failovers that were started at once, the one with the higher id ends before it changes anything. Ids
-are places in the log of control, so both agree on which that is.
+are indexes in the control log, so both agree on which that is.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class History:
                 raise Conflict("failover.under_way", _under_way(row), hint=_watch(row))
 
     async def take_turn(self, job: RunningJob) -> JobRow:
-        """Returns the job's own row, and brings this node's copy of control up to date. Raises Conflict."""
+        """Returns the job's own row, and brings the local control state up to date. Raises Conflict."""
         await self._meta.refresh_view(deadline=self._soon())
         live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._soon())).jobs
         for row in live:

@@ -30,13 +30,13 @@ from dwd.meta.jobs.store import JobStore
 from dwd.runtime.worker import Progress
 
 VERSION = 15
-"""Below this version of control, some node may know neither reports nor the jobs."""
+"""Below this control version, some node may know neither reports nor the jobs."""
 NOTABLE_SHARE = 0.1
 """Leaders are spread by the load of those shards that have this share of the limit."""
 
 
 class BalancerWorker:
-    """Worker "shards.steering". It is woken when control changes."""
+    """Worker "shards.steering". It is woken when the control state changes."""
 
     name = "shards.steering"
 
@@ -56,7 +56,7 @@ class BalancerWorker:
 
     @property
     def watches(self) -> Mapping[GroupId, Watch]:
-        """It is empty unless this node has led control for a window."""
+        """It is empty unless this node has led the control group for a window."""
         return self._balancer.watches if self._balancer else {}
 
     def notable_loads(self) -> dict[GroupId, float]:

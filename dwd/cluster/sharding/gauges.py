@@ -20,7 +20,7 @@ SHORTEST_REST_SECONDS = 0.05
 
 
 class Gauges:
-    """Worker "shards.load", which closes the windows. It is woken when control changes."""
+    """Worker "shards.load", which closes the windows. It is woken when the control state changes."""
 
     name = "shards.load"
 
@@ -46,7 +46,7 @@ class Gauges:
         return Progress.IDLE
 
     async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
-        """Reports on these shards, or on all that are here. Raises Unavailable without a copy of control."""
+        """Reports on these shards, or on all local ones. Raises Unavailable without local control state."""
         self._collect()
         length, reports = WINDOW.of(self._meta.view.topology()), []
         for group, windows in list(self._windows.items()):

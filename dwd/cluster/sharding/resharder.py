@@ -66,7 +66,7 @@ class FoundingHost(Consensus, Protocol):
 
 
 class Resharder:
-    """Worker "shards.reshard", on every node. Changes of control wake it."""
+    """Worker "shards.reshard", on every node. Changes of the control state wake it."""
 
     name = "shards.reshard"
 
@@ -138,7 +138,7 @@ class Resharder:
             first = await self._standing(one, one.parents[0])
             if not first.closed_for:
                 return await self._prepare(one, children)
-            if first.closed_for != one.id:  # this copy of control is old, and `one` was called off long ago
+            if first.closed_for != one.id:  # this copy of the control state is old, and `one` was called off long ago
                 return False
             if not await self._found(one, unborn, first):
                 return False

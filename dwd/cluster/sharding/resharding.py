@@ -176,7 +176,7 @@ def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str)
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Until an upgrade from 1.1 is finalised, backups follow shards by their ids, and new ones make them begin anew."""
+    """Until an upgrade from 1.1 is finalized, backups track shards by id, and new shards make them start over."""
     if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
     return ("backups take a new base; a continuous one cannot restore to the moments until that is done",)

@@ -33,7 +33,7 @@ class BalancerStore:
         self._saved: dict[GroupId, float] = {}
 
     async def note(self, row: DecisionRow) -> None:
-        """Keeps a decision under control's log index, which no wrong clock can put out of order."""
+        """Keeps a decision under the control group's log index, which no wrong clock can put out of order."""
         await self._decisions.put(numbered(self._meta.position(CONTROL_GROUP)), row)
         await self._decisions.trim(DECISIONS_KEPT)
 

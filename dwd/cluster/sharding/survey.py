@@ -22,7 +22,7 @@ class Reporters(Protocol):
 
 
 class ShardSurvey:
-    """Nodes that are down or do not answer are left out. It raises Unavailable without a copy of control."""
+    """Nodes that are down or do not answer are left out. It raises Unavailable without local control state."""
 
     def __init__(self, view: JobView, reporters: Reporters) -> None:
         self._view, self._reporters = view, reporters

@@ -1,6 +1,6 @@
 """Takes pictures of the cluster, and has goals judged by them. It changes nothing.
 
-It works while things are broken: what does not answer in time is left out, and the picture says so.
+It works while things are broken: what does not answer in time is left out, and the snapshot says so.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ ASKED_AT_ONCE = 16
 
 
 class Assessor:
-    """Its calls raise Unavailable where this node has no copy of control."""
+    """Its calls raise Unavailable where this node has no local control state."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
@@ -61,7 +61,7 @@ class Assessor:
         )
 
     async def verdicts(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:
-        """Judges those of the buckets that have a goal."""
+        """Returns the goal status of each bucket that has a goal."""
         topology = self._meta.view.topology()
         policies = {row.name: policy for row in buckets if (policy := policy_of(row, topology)).goal is not Goal.NONE}
         if not policies:

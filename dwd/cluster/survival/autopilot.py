@@ -27,7 +27,7 @@ from dwd.runtime.worker import Progress
 
 ASKER = "autopilot"
 SETTLE_SECONDS = 300.0
-"""A new leader of control waits this long, or the grace if that is less: after a power cut the others are coming too.
+"""A new control leader waits this long, or the grace if that is less: after a power cut the others are coming too.
 It waits as long after a refusal, since every plan asks all nodes.
 """
 CALL_SECONDS = 20.0
@@ -37,7 +37,7 @@ PLANNED_MAX = 3
 
 
 class Autopilot:
-    """Worker "survival.autopilot", on the leader of control. While no node is due it reads only memory."""
+    """Worker "survival.autopilot", on the control leader. While no node is due it reads only memory."""
 
     name = "survival.autopilot"
     idle_seconds = 5.0

@@ -28,7 +28,7 @@ BEGAN, ENDED = "maintenance.began", "maintenance.ended"
 
 
 class Maintenance:
-    """Worker "survival.maintenance", on the leader of control. Its calls raise what proposing raises."""
+    """Worker "survival.maintenance", on the control leader. Its calls raise what proposing raises."""
 
     name = "survival.maintenance"
     idle_seconds = 5.0

@@ -7,8 +7,8 @@ owners may do everything; then what the policy or a list allows. Nothing else is
 A policy allows nothing on objects that belong to somebody else than the bucket's owner, and that owner may delete such
 objects but not read them.
 
-The loser of a conflict between regions may get a key of its own. Nothing is allowed on that key which is not allowed on
-the one that it was written to.
+A conflicting version from another region may get a key of its own. Nothing is allowed on that key which is not allowed
+on the one that it was written to.
 
 Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
 """
@@ -59,7 +59,7 @@ class Decision:
 
 @frozen
 class BucketRules:
-    """What a bucket says on access. `policy_is_public` as `dwd.objects.access.public` judges it."""
+    """A bucket's access rules. `dwd.objects.access.public` computes `policy_is_public`."""
 
     owner: str
     ownership: Ownership = Ownership.ENFORCED

@@ -20,7 +20,7 @@ from dwd.objects.access.values import read_date
 
 @fast_dataclass
 class RequestFacts:
-    """`headers` by lower-case name; those of other doors than S3 are given as S3 names them."""
+    """`headers` is keyed by lower-case name. Other APIs translate their headers to the S3 names."""
 
     address: str = ""
     """Of the client, without its port."""

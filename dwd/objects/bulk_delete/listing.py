@@ -50,7 +50,7 @@ class Listing:
     spec: DeleteSpec
 
     async def bucket(self) -> BucketRow:
-        """Returns the bucket as control has it now. Raises NotFound."""
+        """Returns the bucket as the control group has it now. Raises NotFound."""
         row = (await self.meta.read(GetBucket(name=self.spec.bucket), deadline=self.soon())).bucket
         if row is None or row.state is not BucketState.ACTIVE:
             raise NotFound(

@@ -23,7 +23,7 @@ class Chunker:
         return self._held
 
     def feed(self, data: Buffer) -> list[Buffer]:
-        """Return the blocks that `data` completes, in order. `data` must not change afterwards."""
+        """Returns the blocks that `data` completes, in order. `data` must not change afterwards."""
         if self._held + len(data) < self._block_bytes:
             if len(data):
                 self._pieces.append(data)

@@ -1,4 +1,4 @@
-"""Rules that a bucket has for what is stored in it, as control keeps them: a document of the bucket.
+"""Rules that a bucket has for what is stored in it, as the control group keeps them: a document of the bucket.
 
     {"form": 1, "max-size": 1048576, "types": ["image/*"], "key": "cats/.*", "plain-keys": true, "schema": "{...}"}
 

@@ -1,6 +1,6 @@
 """Lifecycle rules of a bucket: which objects expire, or change their storage class, and when.
 
-A bucket keeps them as a document of control: JSON, in which what is at its default is left out.
+A bucket keeps them as a document in the control group: JSON, in which what is at its default is left out.
 
     {"rules": [{"id": "logs", "filter": {"prefix": "logs/"}, "expires": {"days": 30}}], "small_objects": "..."}
 

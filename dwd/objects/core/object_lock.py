@@ -34,7 +34,7 @@ def encode_rule(rule: LockRule) -> bytes:
 
 
 def decode_rule(document: bytes) -> LockRule | None:
-    """Read the rule of a bucket; None where it has no object lock. Raises Corrupt."""
+    """Decodes a bucket's rule, or returns None if it has no object lock. Raises Corrupt."""
     if not document:
         return None
     words = document.decode(errors="replace").split()
@@ -47,7 +47,7 @@ def decode_rule(document: bytes) -> LockRule | None:
 
 
 def lock_of(rule: LockRule | None, wanted: Lock | None, now_ms: int) -> Lock:
-    """Return the lock of a version that is written now. A hold alone leaves the retention to the bucket's rule."""
+    """Returns the lock of a version that is written now. A hold alone leaves the retention to the bucket's rule."""
     if wanted is not None and wanted.mode is not LockMode.NONE:
         return wanted
     hold = wanted is not None and wanted.hold

@@ -9,7 +9,7 @@ no two records of a key have the same nonce, and a record opens only in its bloc
 length. So records that were swapped, moved, left out or cut off are refused.
 
 Invariant: a block is sealed once. What is written again (a retry, a repair) is what was sealed; an upload that begins
-anew draws a new key.
+again draws a new key.
 Source: NIST SP 800-38D, 8.2.1 (deterministic nonces); STREAM (Hoang, Reyhanitabar, Rogaway, Vizar 2015) for what is
 bound; 5 TiB under one key stay 2^-51 below the birthday bound of its counter blocks.
 """

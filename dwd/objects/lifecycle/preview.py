@@ -66,7 +66,7 @@ class Preview:
 
 
 async def plan_of(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
-    """As control has it now. Raises NotFound."""
+    """Reads the current plan from the control group. Raises NotFound."""
     row = (await meta.read(GetBucket(name=bucket), deadline=deadline)).bucket
     if row is None:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")

@@ -45,14 +45,14 @@ class _Place:
 
     index: LogIndex
     stamp: Stamp
-    """All that was written up to then was told: where it comes again, it was only described anew."""
+    """All writes up to this stamp were delivered. If one appears again, only its metadata has changed."""
     latest: Stamp
     """The newest that was told. In a backlog older ones may still come: described since, they moved behind it."""
     kept: LogIndex
     kept_at: float
     """What the shard knows of it, and since when on the monotonic clock."""
     settled: LogIndex | None = None
-    """What was applied here when there was nothing more to tell."""
+    """The index that was applied here when nothing was left to send."""
     gaps: bool = False
     """Deletions that are to be told were forgotten."""
 
@@ -92,7 +92,7 @@ class FeedSender:
         return False
 
     async def forget(self, led: Collection[GroupId]) -> None:
-        """Nobody wants to tell the webhook anything any more: should it be named again, it hears of what comes then."""
+        """Forgets a webhook that no rule uses. If it is configured again, it receives only later events."""
         for group in set(led) - self.finished:
             await self._keep(group, b"")
 
@@ -134,7 +134,7 @@ class FeedSender:
         return ObjectEvent(change.bucket, change.key, change.changed, change.stamp, details)
 
     async def _page(self, group: GroupId, place: _Place) -> ChangesAnswer:
-        """What changed behind the place. What was written is always there; deletions are forgotten after a day."""
+        """Reads the changes after the cursor. Writes are always available; deletions are forgotten after a day."""
         try:
             return await self._changes(group, place)
         except Conflict as error:
@@ -149,7 +149,7 @@ class FeedSender:
         return await self._meta.read_group(group, query, deadline=self._soon())
 
     async def _find(self, group: GroupId) -> _Place:
-        """Where the webhook stands in the shard. A new one hears of what happens from now on: by the shard's own clock,
+        """Finds the webhook's cursor in the shard. A new webhook starts at the current time by the shard's own clock,
         which stamps every command.
         """
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)

@@ -1,4 +1,4 @@
-"""Keeps the outboxes of the shards led here within their bound, and their rules equal to those of control.
+"""Keeps the outboxes of the shards led here within their bound, and their rules equal to those of the control group.
 
 A request that changes rules gives them to the shards itself. This worker does it after an upgrade or a restore, and
 after a request that failed halfway.
@@ -62,7 +62,7 @@ class OutboxWorker:
     def __init__(self, *, meta: MetaClient, clock: Clock, room: DiskBudget) -> None:
         self._meta, self._clock, self._room = meta, clock, room
         self._caps: dict[GroupId, int] = {}
-        """The sizes that outboxes had when a disk ran out of room. Dropping events frees pages, not disk space."""
+        """The sizes that outboxes had when a disk ran out of space. Dropping events frees pages, not disk space."""
         self._outboxes = Outboxes(meta, clock)
         self._compared: dict[GroupId, _Comparison] = {}
         self.backlog, self.fullness = 0, 0.0
@@ -100,7 +100,7 @@ class OutboxWorker:
         return Progress.BUSY if busy else Progress.IDLE
 
     def _bounds(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
-        """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the room."""
+        """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the space."""
         budgets, growing = self._room.by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
         floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in budgets}
         self._caps = {group: self._caps.get(group, size) for group, size in floored.items() if not budgets[group]}

@@ -27,11 +27,11 @@ from dwd.objects.notifications.webhook import Poster, Webhook
 
 MESSAGE_EVENTS_MAX = 200
 TURN_SECONDS = 5.0
-"""After so long the other webhooks may go on: a slow one gets the rest of its queues in its next turn."""
+"""The longest turn of one webhook. A slow one gets the rest of its queues in its next turn."""
 SMALLER_SECONDS = 300.0
 """Messages stay smaller for so long after an answer 413."""
 SKEW_MS_MAX = 60_000
-"""Control dates a bucket and a shard its events, so closer times do not prove which came first."""
+"""The control group dates a bucket, and a shard its events, so closer times do not prove which came first."""
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
 """One event may be the cause of these answers, so they pause its queue and not the whole webhook."""
 

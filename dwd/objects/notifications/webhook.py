@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 
 SECONDS = 10.0
-"""For the whole of one request."""
+"""The timeout of one whole request."""
 REACH = EgressPolicy(networks=PRIVATE)
 """A remote is a server that an admin named, and it is usually the site's own."""
 SIGNATURE = "X-Dwd-Signature-256"

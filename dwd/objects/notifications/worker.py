@@ -31,7 +31,7 @@ _FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take",
 _log = structlog.get_logger("dwd.notifying")
 
 RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]
-"""By webhook and bucket."""
+"""Rules, keyed by webhook and then by bucket."""
 
 
 class NotifyWorker:
@@ -58,22 +58,22 @@ class NotifyWorker:
         """The buckets with rules as they were read last, and those rules."""
         self._outboxes = Outboxes(meta, clock)
         self._queues: dict[str, list[Queue]] = {}
-        """Those that had events at the last look, by webhook."""
+        """The queues that had events at the last poll, by webhook."""
         self._senders: dict[str, Sender] = {}
         self._webhooks: dict[str, WebhookDestination] = {}
         self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._trouble: list[Exception] = []
-        """What turns failed with since `work` raised it last."""
+        """The errors of turns since `work` last raised one."""
         self._raised = False
 
     @property
     def idle_seconds(self) -> float:
-        """Long while nobody wants to hear anything: a change of control wakes the worker."""
+        """Is long while there are no subscribers, since a change of the control state wakes the worker."""
         return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 
     async def work(self) -> Progress:
-        """Begin a turn of each webhook that has none, and wait a moment for all to end. Raises the first failure."""
+        """Starts a turn for each idle webhook, and waits briefly for all to end. Raises the first failure."""
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
             self._rules = (names, await in_turns(self._read(names)))
@@ -97,7 +97,7 @@ class NotifyWorker:
         return Progress.BUSY if running or any(turn.result() for turn in ended) else Progress.IDLE
 
     async def _turn(self, name: str, state: WebhookDestination) -> bool:
-        """Tell the webhook page after page, for a while; whether there may be more."""
+        """Sends pages to the webhook for a limited time. Returns whether there may be more."""
         has_failed = state.pause_seconds > 0 or self._sender(name).refusal is not None
         async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
@@ -110,7 +110,7 @@ class NotifyWorker:
             return False
 
     async def _tell(self, name: str, state: WebhookDestination) -> bool:
-        """Tell the webhook a page, unless it is to be left alone; whether there may be more."""
+        """Sends one page to the webhook, unless it is backing off. Returns whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
         rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)
         if not rules and not queues:
@@ -145,7 +145,7 @@ class NotifyWorker:
         return self._senders[name]
 
     def _read(self, names: Sequence[str]) -> Work[RulesOf]:
-        """Those of the buckets `names`."""
+        """Reads the rules of the buckets `names`."""
         found: dict[str, dict[str, list[Rule]]] = {}
         for number, bucket in enumerate(names, 1):
             try:

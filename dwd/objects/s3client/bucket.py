@@ -215,7 +215,7 @@ class HttpBucket:
             slow=True,
         )
         try:
-            # A server that judges the conditions of PUT may still ignore them here.
+            # A server that checks the conditions of PUT may still ignore them here.
             async with self._conditional(key, precondition, check_first=True) as conditions:
                 answer = await self._executor.ask(replace(request, headers={**request.headers, **conditions}))
         except (NotFound, Conflict):
@@ -281,7 +281,7 @@ class HttpBucket:
     async def _conditional(
         self, key: str, precondition: Precondition, *, check_first: bool = False
     ) -> AsyncIterator[dict[str, str]]:
-        """Yields the headers for a write. A precondition that the server cannot judge is checked here, just before.
+        """Yields the headers for a write. A precondition that the server cannot test is checked here, just before.
 
         Raises Unavailable if the server refuses the form of the headers. The next try then uses another form.
         """

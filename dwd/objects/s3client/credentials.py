@@ -43,8 +43,8 @@ class FixedCredentials:
 
 
 class HostCredentials:
-    """Those of the machine this runs on: its environment, or a profile in its AWS files. Looked at anew when a server
-    refuses them, and when LOOK_SECONDS are over: who rotates keys writes a file.
+    """This machine's credentials, from the environment or a profile in its AWS files. They are reloaded when a server
+    refuses them and after LOOK_SECONDS, since key rotation rewrites a file.
     """
 
     def __init__(self, clock: Clock, profile: str = "") -> None:

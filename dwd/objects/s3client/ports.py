@@ -1,7 +1,7 @@
 """A bucket as its clients see it, whoever serves it.
 
 Implementations: `dwd.objects.s3client.bucket.HttpBucket` over HTTP, `dwd.objects.transfer.own_bucket.OwnBucket` on this
-cluster's object API, which is the twin in memory too where that API is.
+cluster's object API, which over an in-memory API also serves as the fake.
 """
 
 from __future__ import annotations
@@ -109,13 +109,13 @@ class RemoteBucket(Protocol):
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
-        """The new object's etag. Sent once: who can make the body anew may try again after Busy, Unavailable and
-        OutcomeUnknown. Raises Conflict remote.changed, and what the body raises.
+        """Returns the new object's etag. It sends once; a caller that can recreate the body may retry after Busy,
+        Unavailable and OutcomeUnknown. Raises Conflict remote.changed, and whatever the body raises.
         """
         ...
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        """At most 1,000, each only while its etag is the given one, where the server can judge that."""
+        """Deletes at most 1,000 objects, each only if its etag matches, where the server supports that condition."""
         ...
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:

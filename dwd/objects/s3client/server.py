@@ -1,7 +1,7 @@
 """One S3 server over HTTP: connections that are kept, exceptions that become errors.
 
-Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and mend paths: all three
-are turned off.
+Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and normalise paths: all
+three are turned off.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class TierSweep:
     def __init__(self, *, meta: MetaClient, depots: RemoteTiers, clock: Clock) -> None:
         self._meta, self._depots, self._clock = meta, depots, clock
         self._next_at: dict[str, float] = {}
-        """When a depot is to be walked again."""
+        """When a remote tier is to be walked again."""
         self._after: dict[str, str] = {}
         self._disowned: dict[str, float] = {}
         """When (monotonic seconds) a block was found to belong to nothing first."""

@@ -60,14 +60,14 @@ class RemoteTiers:
         self._known: dict[str, RemoteTier] = {}
         """By scheme, which never changes its meaning."""
         self.resting: dict[str, tuple[float, float]] = {}
-        """By scheme: until when (monotonic seconds), and for how long that was."""
+        """Each scheme's back-off: when it ends (monotonic seconds), and its length."""
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
         """Encrypts a block and stores it in its tier."""
         depot = self.find(stored.profile)
         if self._rests(stored.profile):
             raise Unavailable(AWAY, f"remote {depot.remote} failed lately, and is left alone for a while")
-        # This node's copy of control may still have the key of an earlier bucket of that name. Whoever stores a block
+        # the local control state may still have the key of an earlier bucket of that name. Whoever stores a block
         # again read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
         sealed = await asyncio.to_thread(self._seal(stored, owner, bucket).seal, [data])

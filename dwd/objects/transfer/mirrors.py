@@ -1,4 +1,4 @@
-"""The mirrors there are and how they stand, as this node's copy of control has them."""
+"""Lists the mirrors and their status from the local control state."""
 
 from __future__ import annotations
 

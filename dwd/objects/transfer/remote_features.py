@@ -1,4 +1,4 @@
-"""Keeps what the probe of each remote's bucket found in control, so that one probe serves all nodes.
+"""Stores the probed features of each remote bucket in the control group, so that one probe serves all nodes.
 
 The text is the stamp of the remote's last change, then the features. So a remote that is set again is probed again.
 """

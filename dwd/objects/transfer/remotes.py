@@ -1,4 +1,4 @@
-"""Buckets on the servers that control knows: opened by the remote's name, signed with its present keys."""
+"""Opens buckets on registered remote servers by the remote's name, and signs with its current keys."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ASK_SECONDS = 10.0
 
 
 class StoredCredentials:
-    """The keys that control keeps: whoever sets new ones has them used at once, by what runs too."""
+    """The keys stored in the control group. New keys take effect at once, also for running work."""
 
     def __init__(self, remotes: Remotes, name: str) -> None:
         self._remotes = remotes
@@ -50,7 +50,7 @@ class Remotes:
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
     async def bucket(self, remote: str, name: str) -> HttpBucket:
-        """Raises NotFound for a remote that is not known, also to control as it is now."""
+        """Raises NotFound if even the current state of the control group lacks the remote."""
         if self._meta.view.remote(remote) is None:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.row(remote)
@@ -101,7 +101,7 @@ class Remotes:
         return found
 
     async def _server(self, row: RemoteRow) -> Server:
-        """By name and authority: one that is set anew with another authority is another server."""
+        """Keys servers by name and authority, so a remote that gets another authority is another server."""
         found = self._servers.get((row.name, row.authority))
         if found is None:
             authority = (

@@ -45,8 +45,8 @@ class Due:
 
 
 class Sweep:
-    """From one bucket to another, for a job. `replaces_newer`: also what was written to the target after the source's;
-    `rate` counts bytes; `cursor` is how the job keeps the tally.
+    """Copies one bucket to another for a job. `replaces_newer` also overwrites objects that are newer in the target.
+    `rate` counts bytes, and `cursor` is how the job stores the progress.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Sweep:
         """Bytes of the page at hand that are on the other side, as far as is known."""
 
     async def run(self) -> SweepProgress:
-        """From where the tally stands to the last object. Raises what concerns more than one object."""
+        """Continues from the given progress to the last object. Raises errors that affect more than one object."""
         guard = LoopGuard(self.tally.after)
         while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)

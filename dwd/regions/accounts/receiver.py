@@ -43,7 +43,7 @@ _log = structlog.get_logger("dwd.accounts")
 
 
 class AccountReceiver:
-    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the leader of control.
+    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the control leader.
 
     `require_confirmed` raises where the objects here may stem from old disks. They then bring no bucket back.
     """
@@ -103,7 +103,7 @@ class AccountReceiver:
         return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
 
     async def _show_protections(self) -> None:
-        """Merges again, once, the protections that arrived before control had the version that goes by them."""
+        """Merges again, once, the protections that arrived before the control version that enforces them."""
         active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
         for account in self._meta.view.unshown_protections() if active and not self._protections_shown else ():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))

@@ -29,7 +29,7 @@ ASK_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 COMPARE_SECONDS = 15.0
 DIFFERENCES_MAX = 3
-"""So many comparisons in a row find the same two digests before all is sent anew."""
+"""So many comparisons in a row find the same two digests before all is sent again."""
 
 _log = structlog.get_logger("dwd.accounts")
 
@@ -44,7 +44,7 @@ class _Follower(Destination):
 
 
 class AccountSender:
-    """Implements `Worker`, on the leader of control. `wake` has its runner call `work` soon."""
+    """Implements `Worker`, on the control leader. `wake` has its runner call `work` soon."""
 
     name = "accounts.send"
     idle_seconds = RETRY_SECONDS

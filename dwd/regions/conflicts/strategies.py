@@ -1,7 +1,7 @@
 """What a bucket's strategy wants done about a conflict record, and which region does it. Nothing here has effects.
 
-Invariant: rulings come to an end. One by priority raises the priority of what the key holds, or replaces a write that
-can never return; one by merge closes a record and opens none.
+Invariant: resolutions come to an end. One by priority raises the priority of what the key holds, or replaces a write
+that can never return; one by merge closes a record and opens none.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def resolver_region(charter: FederationConfig, settings: Replication) -> Region 
 def plan_for(  # noqa: PLR0911 - a table
     record: ConflictRecord, settings: Replication, charter: FederationConfig, versioning: Versioning
 ) -> Plan:
-    """Returns what the bucket's strategy wants done. Raises NotFound for a region that the charter lacks yet."""
+    """Returns the plan of the bucket's strategy. Raises NotFound for a region not yet in the federation config."""
     if record.loser.is_unvoted:
         return Plan(words="needs an operator: old disks took it without a vote")
     if record.is_early:
@@ -104,6 +104,6 @@ def _unless(obstacle: str, keep: Keep, words: str) -> Plan:
 
 
 def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
-    """A retracted ruling counts as its winner, which thus gets its place back."""
+    """A retracted resolution counts as its winner, which thus gets its place back."""
     ours, theirs = ((writer_of(one, charter).priority, origin_of(one), not one.deleted) for one in (loser, rival))
     return ours > theirs

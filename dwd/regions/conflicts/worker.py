@@ -61,7 +61,7 @@ class Resolver:
         self._trouble: DwError | None = None
 
     def control_changed(self) -> None:
-        """Has all records looked at anew: a strategy, a priority or the arbiter may be another."""
+        """Has all records checked again, since a strategy, a priority or the resolver region may have changed."""
         self._due_unix_ms = self._rested_unix_ms = 0.0
         self._failed.clear()
 

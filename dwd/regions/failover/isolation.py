@@ -1,7 +1,7 @@
 """What a region does while it reaches no majority of the regions, as each of its nodes knows it.
 
-Hazard: the lease goes by the clocks of the region's own nodes. One that is more than CLOCKS_APART_MS behind the leader
-of control acknowledges writes for that much longer than a failover waits.
+Hazard: the lease goes by the clocks of the region's own nodes. One that is more than CLOCKS_APART_MS behind the control
+leader acknowledges writes for that much longer than a failover waits.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def when_cut_off(view: ControlView, federation: Federation) -> WhenCutOff:
 
 
 class Isolation:
-    """Implements `dwd.objects.regions_port.Lease`. It reads this node's copy of control, and asks nobody."""
+    """Implements `dwd.objects.regions_port.Lease`. It reads the local control state, and asks nobody."""
 
     def __init__(self, view: ControlView, clock: Clock) -> None:
         self._view, self._clock = view, clock

@@ -12,12 +12,12 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class Probe(Ask[Outlook]):
-    """Asks a region for its own report, and for those it has of the regions that the asker does not reach."""
+    """Asks a region for its own report, and for those it has of the regions that the caller does not reach."""
 
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
     epoch: int = 0
-    """Unless 0, an answer renews the asker's lease. A region that knows of a later epoch of the asker gives none."""
+    """Unless 0, an answer renews the caller's lease. A region that knows of a later epoch of the caller gives none."""
 
 
 @frozen
@@ -42,7 +42,7 @@ class RegionStanding:
 
 @frozen
 class AskStanding(Ask[RegionStanding]):
-    """Has a region put the charter in force in all its shards, and then tell what the regions `towards` lack."""
+    """Has a region apply the federation config to all its shards, then report what the regions `towards` lack."""
 
     charter: bytes
     towards: tuple[RegionId, ...]

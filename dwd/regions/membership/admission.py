@@ -1,4 +1,4 @@
-"""Who calls on the listener for regions, and what they may ask.
+"""Identifies callers on the inter-region listener and decides what they may request.
 
 TLS has shown that some region's authority signed the caller's certificate. Any authority can write any name into one,
 so the caller counts as a node of the region whose authority it was, and only if the certificate names that cluster.

@@ -1,7 +1,7 @@
 """How a cluster becomes a region: it founds a federation, or takes up an invitation.
 
-An invitation is a join token (`dwd.net.pki.tokens`) that the charter names. So the newcomer knows the inviter's
-authority before its first call, and that call is under mutual TLS too.
+An invitation is a join token (`dwd.net.pki.tokens`) that the federation config names. So the newcomer knows the
+inviter's authority before its first call, and that call is under mutual TLS too.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Enrolment:
         return await self.paxos.learn(news.charter, deadline=deadline)
 
     async def admit(self, token: str, application: Application) -> CharterNews:
-        """Answers a cluster that holds the token of this id. Raises SafetyRefused, and as `amendments.admit` does."""
+        """Answers a cluster that holds this id's token. Raises SafetyRefused, and as `config_changes.admit` does."""
         deadline = self.clock.monotonic() + CHANGE_SECONDS
         check_cluster_id(application.cluster)
         authorities_of(application.authorities.encode())

@@ -1,4 +1,4 @@
-"""What regions say to each other about their charter."""
+"""The messages that regions exchange about the federation config."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class CharterNews:
-    """The revision that a region has, with the charter where the asker's is older."""
+    """The revision that a region has, with the federation config where the caller's is older."""
 
     revision: int
     charter: bytes = b""
@@ -19,7 +19,7 @@ class CharterNews:
 
 @frozen
 class Greeting(Ask[CharterNews]):
-    """Tells which revision the asker has. The region learns `charter`, if one comes along from a member."""
+    """Tells which revision the caller has. The region learns `charter`, if one comes along from a member."""
 
     audience: ClassVar[Audience] = Audience.REMOVED
     revision: int

@@ -29,11 +29,11 @@ from dwd.runtime.worker import Progress
 
 EVERY_SECONDS = 3_600.0
 SETTLE_SECONDS = 20.0
-"""After a start or a healing the feeds go first: what they bring need not be listed."""
+"""The delay after a start or healing. It lets the feeds go first, so that what they bring need not be listed."""
 AGAIN_SECONDS = 120.0
-"""After a pass that mended something, or could not compare everything."""
+"""The delay after a pass that repaired something, or could not compare everything."""
 PROOF_PAUSE_SECONDS_MIN = 0.5
-"""After a pass that proved nothing. It doubles up to AGAIN_SECONDS."""
+"""The delay after a pass that proved nothing. It doubles up to AGAIN_SECONDS."""
 SLICE_SECONDS = 3.0
 SLICE_LINES_MAX = 200
 """Buckets and examples after which a slice ends, so that it fits a message."""
@@ -77,7 +77,7 @@ class SyncCheck:
 
 
 class AntiEntropy:
-    """Implements `Worker`, on the leader of control. `silences` counts the greetings that each region has missed."""
+    """Implements `Worker`, on the control leader. `silences` counts the greetings that each region has missed."""
 
     name = "geo.compare"
     idle_seconds = 5.0
@@ -132,7 +132,7 @@ class AntiEntropy:
         return results, None
 
     async def prove(self, own: Region, other: Region, proof: SyncCheck) -> bool:
-        """Takes a proof one slice further, and mends what is missing. Returns whether it holds. Raises DwError."""
+        """Advances a sync check by one slice and repairs gaps. Returns whether it has passed. Raises DwError."""
         if proof.holds or self._clock.monotonic() < proof.due:
             return proof.holds
         if proof.at == Bookmark():
@@ -154,7 +154,7 @@ class AntiEntropy:
         return proof.holds
 
     def doubt(self, region: RegionId) -> None:
-        """Opens a healing anew: the region is, or just was, out of reach."""
+        """Restarts healing, because the region is or just was unreachable."""
         due = self._clock.monotonic() + self.idle_seconds
         self._healings[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
 

@@ -93,7 +93,7 @@ class BucketDiff:
 
 @frozen
 class Comparison:
-    """Fills `found`. With `mend`, what is missing on either side becomes a debt of the other."""
+    """Fills `found`. With `mend`, what is missing on either side enters the retry queue of the other."""
 
     trees: Trees
     links: Links

@@ -83,7 +83,7 @@ class CopiesAnswer:
 @frozen
 class AskAboutCopies(Ask[CopiesAnswer]):
     """Asks what a region holds. Refused: Conflict geo.not_whole, geo.bucket_gone. With `leaving`, it is also refused
-    while the region takes the asker for a holder.
+    while the region takes the caller for a holder.
     """
 
     bulk: ClassVar[bool] = True
@@ -141,7 +141,7 @@ class CopyCheck:
         return len(delivery.reached) < len(delivery.filters)
 
     async def _require_left(self, asker: Region, bucket: str) -> None:
-        """Every shard must have ended the asker's feed, so that a later one offers it everything again."""
+        """Every shard must have ended the caller's feed, so that a later one offers it everything again."""
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).holds(asker)
         for group in self._meta.holders(bucket):

@@ -29,7 +29,7 @@ async def pages(
 
 
 async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float) -> int:
-    """Makes dead letters due now, and returns how many. Those that are refused again are parked again."""
+    """Makes dead letters due now, and returns how many. Those that are refused again are deferred again."""
     count = 0
     async for page in pages(meta, bucket, region, key=key, deadline=deadline):
         debts = []

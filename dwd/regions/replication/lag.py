@@ -1,4 +1,4 @@
-"""What other regions lack of this one. Any node can tell: it asks the shards."""
+"""Measures how far other regions lag behind this one. Any node can do so by asking the shards."""
 
 from __future__ import annotations
 

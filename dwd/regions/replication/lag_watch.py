@@ -1,6 +1,6 @@
 """Keeps the latest backlogs on every node, for metrics and for whoever cannot wait for the shards.
 
-A shard is read again only when this node's replica of it has moved, or control has changed.
+A shard is read again only when this node's replica of it has moved, or the control state has changed.
 
 Hazard: a replica that is cut off does not move either. So shards led elsewhere are read every DOUBT_SECONDS anyway.
 """
@@ -84,7 +84,7 @@ class LagWatch:
 
     @property
     def age_seconds(self) -> float:
-        """How long ago the backlogs were true; infinite before the first scan."""
+        """Returns the age of the backlog figures, which is infinite before the first scan."""
         return self._clock.monotonic() - self._known_at
 
     def of_bucket(self, bucket: str) -> tuple[Backlog, ...]:
@@ -96,7 +96,7 @@ class LagWatch:
         return {group: scan.backlogs for group, scan in self._scans.items()}
 
     def control_changed(self) -> None:
-        """Has every shard read anew."""
+        """Has every shard read again."""
         self._control += 1
 
     @contextmanager

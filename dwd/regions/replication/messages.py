@@ -1,4 +1,4 @@
-"""What regions say to each other about objects. The sender offers; the receiver says what it lacks."""
+"""The messages that regions exchange about objects. The sender offers; the receiver says what it lacks."""
 
 from __future__ import annotations
 

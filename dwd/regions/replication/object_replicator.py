@@ -202,7 +202,7 @@ class ObjectReplicator:
             return await payload_codec.read_piece(self.context, placed, deadline=self._soon())
         except InvariantViolation:
             raise
-        except DwError as error:  # repair may have moved the block, or will mend it
+        except DwError as error:  # repair may have moved the block, or will repair it
             return replace(failed(error), reception=Reception.DEFERRED)
 
     async def _parcel(self, slot: Slot, offset: int) -> Parcel | None:

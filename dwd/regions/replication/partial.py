@@ -27,7 +27,7 @@ async def follows_what_is_held(
 
 
 async def owe_what_followed(meta: MetaClient, bucket: str, sender: Region, one: Offered, *, deadline: float) -> None:
-    """Makes debts of the next and the newest version of a key, and of later edits, where the sender holds a part."""
+    """Queues the next and the newest version of a key, and later edits, where the sender holds a part."""
     settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
         return

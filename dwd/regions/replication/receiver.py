@@ -44,7 +44,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 SERVE_SECONDS = 20.0
 MERGES_AT_ONCE = 50
-"""Of one offer. So many share a commit, and preparing them holds the event loop for a few milliseconds."""
+"""Concurrent merges for one offer. They share a commit, and preparing them blocks the loop for a few milliseconds."""
 _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
 """Conflicts that are over once this node has heard the news."""
 
@@ -197,8 +197,8 @@ class Receiver:
     async def _repeat_closing(
         self, sender: Region, row: BucketRow, one: Offered, held: SharedEntry | None, deadline: float
     ) -> None:
-        """Owes the sender the tombstone of a conflict record that it has open. It may have collected that tombstone
-        while the winner was still on its way, and then made the record anew.
+        """Queues for the sender the tombstone of a conflict record that it has open. It may have collected that
+        tombstone while the winner was still on its way, and then made the record again.
         """
         if held is not None and held.register.deleted and is_displaced(one.slot.name) and not one.register.deleted:
             command = SettleDebts(

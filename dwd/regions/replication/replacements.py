@@ -1,7 +1,7 @@
 """Delivers the tombstone of a conflict record after the write that keeps the record's contents, its replacement.
 
-A receiver that lacks the replacement answers WANTED, so the tombstone stays a debt of the sender. It does so even
-without the record: it may still make one, and it passes the tombstone on. Only the sender can end the wait.
+A receiver that lacks the replacement answers WANTED, so the tombstone stays in the sender's retry queue. It does so
+even without the record: it may still make one, and it passes the tombstone on. Only the sender can end the wait.
 
 A vector may cover a replacement that no client has seen, because it lost or was put aside before. So an overwrite
 counts only once the sender says that no record of the replacement is still to come.
@@ -100,7 +100,7 @@ async def _find(meta: MetaClient, bucket: str, one: Offered, deadline: float) ->
 
 
 def _includes(register: Register, dot: Stamp) -> bool:
-    """A ruling that restores another loser only puts the write aside, so the write's own record has to arrive."""
+    """A resolution that restores another version only sets the write aside, so the write's own record must arrive."""
     return register.dot == dot or (has_seen(register, dot) if restores(register) else covers(register.vector, dot))
 
 

@@ -30,7 +30,7 @@ LOOK_SECONDS = 2.0
 
 @frozen
 class SeededAnswer:
-    """`sent`: the asker has all changes up to `mark` but dead letters. `whole`: who answers is a seeded holder."""
+    """`sent`: the caller has all changes up to `mark` but dead letters. `whole`: the responder is a seeded holder."""
 
     mark: int
     sent: bool
@@ -48,7 +48,7 @@ class AskSeeded(Ask[SeededAnswer]):
 
 
 class SeedWatch:
-    """Implements `Worker`, on the leader of control. Any node answers `AskSeeded`."""
+    """Implements `Worker`, on the control leader. Any node answers `AskSeeded`."""
 
     name = "geo.seeded"
     idle_seconds = LOOK_SECONDS
@@ -60,7 +60,7 @@ class SeedWatch:
         links.serve(AskSeeded, self._answer)
 
     def control_changed(self) -> None:
-        """Has the buckets looked at anew."""
+        """Has the buckets looked at again."""
         self._control += 1
 
     async def work(self) -> Progress:

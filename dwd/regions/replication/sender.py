@@ -1,6 +1,6 @@
 """The worker that sends what changed in the shards led here to the other regions.
 
-All it knows stands in the shards, so its role moves with their leadership. Each lane of each bucket and region takes
+All its state is in the shards, so its role moves with their leadership. Each queue of each bucket and region takes
 its turns in a task of its own: a region that is away, or a bucket that it refuses, holds up nothing else.
 """
 
@@ -42,7 +42,7 @@ QUIET_SECONDS = 60.0
 ROOM_BYTES = 16 * MIB
 """Bytes under way from this node to one region."""
 TURNS_MAX = 4
-"""Buckets that are sent to one region in one lane at a time."""
+"""Buckets that are sent to one region at one priority at a time."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
 QUIET_FAILURES = 5
 """So many failures in a row are usual while a new bucket reaches the other regions."""
@@ -54,7 +54,7 @@ _log = structlog.get_logger("dwd.geo")
 
 
 class Route(NamedTuple):
-    """What takes turns."""
+    """The unit that the sender schedules in turns."""
 
     group: GroupId
     bucket: str
@@ -97,12 +97,12 @@ class Sender:
         self._fence = ("", 0.0)
 
     def control_changed(self) -> None:
-        """Has buckets and regions looked at anew."""
+        """Has buckets and regions looked at again."""
         self._wanted_stale = True
         self._wake()
 
     def replicator(self, region: Region, row: BucketRow) -> ObjectReplicator:
-        """Returns a courier that shares this node's room for the region."""
+        """Returns a replicator that shares this node's memory budget for the region."""
         if region.number not in self._budgets:
             self._budgets[region.number] = ByteBudget(self._clock, ROOM_BYTES, name=f"bytes for region {region.name}")
         room, identity = self._budgets[region.number], self._meta.view.shared_bucket(row.name)
@@ -186,7 +186,7 @@ class Sender:
         return changed
 
     async def _step(self, group: GroupId, bucket: str, share: Share | None) -> bool:
-        """Control is asked itself: a copy that is behind would have a living bucket forgotten."""
+        """Asks the control group directly, since a stale copy would make it forget a bucket that exists."""
         row = (await self._meta.read(GetBucket(name=bucket), deadline=self._soon())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or view.bucket(bucket) != row:
@@ -214,7 +214,7 @@ class Sender:
                             yield Route(group, bucket, feed.region, lane), (feed, due)
 
     def _begin_turns(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
-        """Those go first whose last turn is longest ago."""
+        """Starts with the routes whose last turn is longest ago."""
         regions = {region.number: region for region in federation.peers() if region.state not in _HALTED}
         busy = Counter((route.region, route.lane) for route in self._running)
         now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()

@@ -1,4 +1,4 @@
-"""Keeps the bytes that this region sends to another within the limit that control names.
+"""Keeps the bytes that this region sends to another within the limit that the control group names.
 
 Nodes do not talk about it. Each takes the share of the limit that it leads of the shards with something to send.
 
@@ -28,7 +28,7 @@ _WAITED = counter(
 
 
 class Throttle:
-    """One a node. Its waiters are bounded by the room of the couriers, and their wait by the least rate."""
+    """Each node has one. The replicators' memory budget bounds its waiters, and the minimum rate bounds their wait."""
 
     def __init__(self, *, meta: MetaClient, lag: LagWatch, clock: Clock) -> None:
         self._meta, self._lag, self._clock = meta, lag, clock

@@ -44,7 +44,7 @@ class RootAnswer:
 
 @frozen
 class CompareRoot(Ask[RootAnswer]):
-    """Tells the asker's root of a bucket, and asks for the other one."""
+    """Tells the caller's root of a bucket, and asks for the other one."""
 
     bucket: str
     identity: int
@@ -62,7 +62,7 @@ class TellLeaves(Ask[TreeAnswer]):
 
 @frozen
 class TellSightings(Ask[SightingsAnswer]):
-    """Asks for a page of the entries in some leaves, as they stand with the asker."""
+    """Asks for a page of the entries in some leaves, as they stand with the caller."""
 
     bulk: ClassVar[bool] = True
     bucket: str
@@ -73,7 +73,7 @@ class TellSightings(Ask[SightingsAnswer]):
 
 @frozen
 class SendAgain(Ask[Acknowledgement]):
-    """Asks a region to owe these slots to the asker."""
+    """Asks a region to queue these slots for the caller."""
 
     bulk: ClassVar[bool] = True
     bucket: str
@@ -131,7 +131,7 @@ class Trees:
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
     async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
-        """Makes debts of the slots. They are never forced, so what was deleted long ago does not come back."""
+        """Queues the slots for sending. They are never forced, so what was deleted long ago does not come back."""
         self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
         found = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._soon())
@@ -169,7 +169,7 @@ def root_of(branches: Sequence[TreeNode]) -> TreeNode:
 
 
 async def owe(meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float) -> None:
-    """Writes up to STEP_ROWS debts into the shards that hold their keys."""
+    """Writes up to STEP_ROWS retry-queue entries into the shards that hold their keys."""
     by_group: defaultdict[GroupId, list[Debt]] = defaultdict(list)
     for debt in debts:
         by_group[meta.view.group_of(bucket, debt.slot.key)].append(debt)

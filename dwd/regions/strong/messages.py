@@ -50,14 +50,14 @@ class AskNews(Ask[NewsPage]):
 
 @frozen
 class PactReadiness:
-    """What keeps the region from the next state of a pact, or from taking part in it. Empty: nothing."""
+    """What keeps the region from a strong config's next state, or from taking part in it. It is empty if ready."""
 
     obstacle: str
 
 
 @frozen
 class AskPactReadiness(Ask[PactReadiness]):
-    """Has every shard of the region follow the charter. With `era`, then asks about that pact."""
+    """Has all shards of the region apply the federation config. With `era`, then asks about that strong config."""
 
     charter: bytes
     era: int = 0

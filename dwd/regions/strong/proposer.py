@@ -55,7 +55,7 @@ class Proposer:
         return await self._meta.read_key(pact.bucket, key, query, deadline=deadline)
 
     async def current(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> EnactDecree | None:
-        """Returns the decree that holds; None where the key is as it was before the pact.
+        """Returns the decree that holds; None where the key is as it was before the strong config.
 
         A write under way is helped along under its own ballot, so that readers seldom make writers begin again.
         """
@@ -92,7 +92,7 @@ class Proposer:
     async def _rounds(
         self, pact: Pact, key: str, motion: Motion | None, above: int, moved: Callable[[], None], deadline: float
     ) -> EnactDecree:
-        # Read before any promise: where a majority then has no decree, this is the key as it was before the pact.
+        # Read before any promise: if a majority then has no decree, this is the key from before the strong config.
         footing = await self.footing(pact, key, deadline=deadline)
         highest, lost = max(above, footing.promised), 0
         while True:

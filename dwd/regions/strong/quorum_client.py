@@ -30,7 +30,7 @@ class QuorumClient:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """The mark RECOUNT as it was last read, by the era of each pact that is founded here."""
+        """The mark RECOUNT as it was last read, by the epoch of each strong config that is founded here."""
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
         self._counted: dict[int, float] = {}
         """When each region was last among those that answered first."""

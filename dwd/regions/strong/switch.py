@@ -1,10 +1,10 @@
-"""Turns `strong` on and off. The charter says how far that has come, so any node can go on with it.
+"""Turns `strong` on and off. The federation config records the progress, so any node can continue.
 
 Invariants:
-* a pact becomes active only after every shard of every region refuses plain writes, and all earlier ones have reached
-  all holders, whose trees are equal. So all holders start from the same objects;
+* a strong config becomes active only after every shard of every region refuses plain writes, and all earlier ones have
+  reached all holders, whose trees are equal. So all holders start from the same objects;
 * by then each region has told the holders a watermark. So they notice all disks that would take plain writes;
-* a pact ends only after no voter takes drafts any more, and every holder shows all that was accepted.
+* a strong config ends only after no voter takes drafts any more, and every holder shows all that was accepted.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ ROLL_CALL_SECONDS = 3.0
 
 
 class Switch:
-    """`follow` returns once every shard here follows a charter, or a later one."""
+    """`follow` returns once every shard here follows a federation config, or a later one."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class Switch:
         quorums.serve(AskPactReadiness, self._answer)
 
     async def turn_on(self, bucket: str, settings: Replication, *, deadline: float) -> None:
-        """Begins a pact. Raises InvalidArgument; Unavailable while a region is away, since writes would wait for it."""
+        """Opens a strong config. Raises InvalidArgument; Unavailable while a region is away, as writes would block."""
         charter, identity = self._quorums.federation().charter, self._meta.view.shared_bucket(bucket)
         if not identity:
             raise not_shared(bucket)
@@ -74,7 +74,7 @@ class Switch:
         await self._paxos.change(amend, deadline=deadline)
 
     async def turn_off(self, pact: Pact, *, deadline: float) -> None:
-        """Begins to end a pact. Raises Unavailable while a voter is away."""
+        """Starts to close a strong config. Raises Unavailable while a voter is away."""
         if pact.state is PactState.ACTIVE:
             await self._require_all(self._quorums.federation().charter, pact, deadline)
         await self._paxos.change(
@@ -82,7 +82,7 @@ class Switch:
         )
 
     async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
-        """Advances the bucket's pact until it is active or over. Returns what it still waits for then, if anything."""
+        """Advances the bucket's strong config until it is active or over. Returns what still blocks it, if anything."""
         limit = self._clock.monotonic() + patience_seconds
         while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
             if obstacle := await self.advance(pact, deadline=deadline):
@@ -92,7 +92,7 @@ class Switch:
         return ""
 
     async def advance(self, pact: Pact, *, deadline: float) -> str:
-        """Takes an opening or closing pact to its next state, or returns why it cannot."""
+        """Takes an opening or closing strong config to its next state, or returns why it cannot."""
         if obstacle := await self.obstacle(pact, deadline=deadline):
             return obstacle
         charter = await self._paxos.change(partial(bucket_config.advanced, pact=pact), deadline=deadline)
@@ -100,7 +100,7 @@ class Switch:
         return ""
 
     async def obstacle(self, pact: Pact, *, deadline: float) -> str:
-        """Returns what an opening or closing pact waits for. All regions close their shards before any is judged."""
+        """Returns what blocks an opening or closing config. All regions close their shards before any is checked."""
         charter = self._quorums.federation().charter
         return await self._ask_all(charter, pact, 0, deadline) or await self._ask_all(charter, pact, pact.era, deadline)
 
@@ -121,12 +121,12 @@ class Switch:
         return await self._obstacles(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def found(self, pact: Pact, *, deadline: float) -> None:
-        """Lets a holder whose disks are older than the pact serve again, once its objects equal those of the others."""
+        """Lets a holder with disks older than the strong config serve again, once its objects match the others'."""
         if not await self._quorums.is_founded(pact):
             await self._unsent(self._quorums.federation(), pact, deadline)
 
     async def learn_pacts(self, peer: Region) -> None:
-        """Has every shard follow the pacts that the peer knows. A majority confirms those that are still opening."""
+        """Applies the peer's strong configs to every shard. A majority confirms those that are still opening."""
         quorums = self._quorums
         await self._paxos.greet(peer, quorums.federation().charter, deadline=quorums.soon())
         if any(one.state is PactState.OPENING for one in quorums.federation().charter.pacts):
@@ -188,7 +188,7 @@ class Switch:
         return await self._unequal(pact) if federation.own.number in pact.holders else ""
 
     async def _unequal(self, pact: Pact) -> str:
-        """Compares trees, since books miss what a region has lost after it acknowledged it. That is sent again."""
+        """Compares trees, since feed state misses what a region lost after acknowledging it. That is sent again."""
         clock, trees = self._clock, Trees(self._meta, self._clock)
         for other in self._quorums.other_holders(pact):
             found = BucketDiff(bucket=pact.bucket, region=other)

@@ -26,7 +26,7 @@ _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a hig
 
 @frozen
 class Counted:
-    """The result of the last pass over the votes of a pact."""
+    """The result of the last pass over the votes of a strong config."""
 
     rows: int = 0
 
@@ -42,7 +42,7 @@ class _Pass:
 
 
 class UnusedVotes:
-    """The leader of control counts, and every node reads the result from its copy of control."""
+    """The control leader counts, and every node reads the result from its copy of the control state."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -83,7 +83,7 @@ class UnusedVotes:
         await self._keep(pact, state.rows)
 
     async def forget_ended(self) -> None:
-        """Removes the counts of pacts that have ended."""
+        """Removes the counts of strong configs that have ended."""
         pacts = self._pacts()
         self._passes = {one.era: self._passes[one.era] for one in pacts if one.era in self._passes}
         for name in {one.name for one in self._counts.known(self._meta.view)}.difference(map(_name, pacts)):

@@ -30,7 +30,7 @@ from dwd.regions.strong.vote_recovery import VoteRecovery
 
 
 class Voter:
-    """Answers the holders of a pact, among them this region, and voters that relearn."""
+    """Answers the holders of a strong config, among them this region, and voters that relearn."""
 
     def __init__(self, *, meta: MetaClient, quorums: QuorumClient, memory: VoteRecovery) -> None:
         self._meta, self._quorums, self._memory = meta, quorums, memory

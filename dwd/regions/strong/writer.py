@@ -50,7 +50,7 @@ class StrongWriter:
             footing = await self._proposer.footing(pact, key, deadline=deadline)
             if not footing.promised and footing.shown.etag is None:
                 raise full
-        if once is not None:  # what is remembered is a draft, which means nothing outside of its pact
+        if once is not None:  # what is remembered is a draft, which means nothing outside of its strong config
             once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
         try:
             drafting = replace(command, era=pact.era, precondition=decrees.ANY)
@@ -147,7 +147,7 @@ class StrongWriter:
         return fate
 
     async def _drop(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
-        with suppress(DwError):  # else the keeper withdraws it
+        with suppress(DwError):  # else the reconciler withdraws it
             await self._meta.keyed(DropDraft(bucket=row.name, key=key, draft=draft), deadline=deadline)
 
 

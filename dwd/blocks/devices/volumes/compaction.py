@@ -4,8 +4,8 @@ Little is less than half; the nearer a device comes to its reserve, the more (`d
 volume that is being written takes part once it is sealed: when so much of it is dead that another one is begun early.
 
 The copies are ordinary appends; a fragment deleted or replaced meanwhile keeps what happened to it. Tombstones are
-copied too while an older volume exists that may still hold what they delete. A fragment that cannot be read is told
-of and forgotten: it is worthless here, and repair makes it anew.
+copied too while an older volume exists that may still hold what they delete. A fragment that cannot be read is reported
+and dropped: it is worthless here, and repair rebuilds it.
 
 Invariant: a volume is removed only when the index knows of nothing in it any more.
 """
@@ -33,7 +33,7 @@ SEALED_SHARE = 1 / 8
 """The newest volume is sealed early for so many dead bytes, as a share of a whole one."""
 TOMBSTONES_SHARE_MAX = 1 / 4
 """The share of a whole volume that tombstones may take: older tombstones of one volume are not kept beyond that. What
-they deleted may reappear when an index is made anew, and is an orphan then."""
+they deleted may reappear when an index is rebuilt, and is an orphan then."""
 COPY_BYTES = 4 * MIB
 """Appended at a time, in volumes of the usual size."""
 TOMBSTONES_MAX = 4_096

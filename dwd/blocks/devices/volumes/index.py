@@ -11,8 +11,8 @@ with the place in the volumes up to which the index is complete. After a crash t
 Invariants: the table never holds more than what lies before the checkpoint stored in the same transaction; `volumes`
 agrees with `fragments` (bar `end`, which never falls).
 Opening reads a few pages, however large the index is. That a page is damaged shows when it is used: SQLite says so or
-a row makes no sense, and IndexDamaged tells the device to make the index anew. A row that points somewhere else is
-found by whoever reads there: fragments tell their own story.
+a row makes no sense, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
+found by whoever reads there: fragments are self-describing.
 Threads: `find`, `flush` and the scans run on worker threads, one at a time.
 """
 
@@ -62,7 +62,7 @@ _DAMAGED = (apsw.CorruptError, apsw.NotADBError, apsw.FormatError, apsw.SQLError
 
 
 class IndexDamaged(StorageFailed):
-    """The index is not what was written. The volumes have it all: it is thrown away and made anew."""
+    """The index is corrupt. It is discarded and rebuilt from the volumes, which hold all its information."""
 
 
 @dataclass(frozen=True, slots=True)

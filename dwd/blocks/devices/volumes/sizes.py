@@ -1,11 +1,11 @@
 """How large the pieces are in which a device's space is used, and what of it is kept back: all scaled to the device.
 
-Space is given back by compaction, which copies what lives in a volume before the volume goes. So some room is kept from
-everybody else; repair has a share that clients cannot use, so that healing goes on while a device is full for them:
+Space is given back by compaction, which copies what lives in a volume before the volume goes. So some space is reserved
+for it; repair has a share that clients cannot use, so that healing goes on while a device is full for them:
 
     0 ........ for clients ........ | for repair | for compaction, deletions, the index |
 
-On a small device volumes are small (of 128 MiB: 16 MiB each), or the room for one, and the newest one, which is still
+On a small device volumes are small (of 128 MiB: 16 MiB each), or the space for one, and the newest one, which is still
 written, would be most of it.
 """
 
@@ -20,7 +20,7 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 VOLUME_BYTES = 1 * GIB
 VOLUME_BYTES_MIN = 16 * MIB
 VOLUMES_MIN = 32
-"""A device has room for so many volumes, if they are not the smallest."""
+"""A device fits at least this many volumes, unless they already have the minimum size."""
 ALLOCATE_BYTES = 64 * MIB
 ALLOCATIONS = 4
 """A volume is allocated in at least so many steps."""

@@ -152,7 +152,7 @@ def needs_of(
             if home is not None:
                 moves.append((index, now, home))
     if cause is None and any(target[h.index] == h.device for h in row.handoffs if h.index < len(target)):
-        cause = Cause.LOAN  # the newest layout gave the borrower the fragment for good: only the row says otherwise
+        cause = Cause.LOAN  # the newest layout gave the substitute the fragment for good: only the row says otherwise
     away = len(there) < scheme.fragments
     wider = len(set(target)) < len(target) and scheme.data > 1
     if wider or (row.wanted and len(takers) >= parse_scheme(row.wanted).fragments):

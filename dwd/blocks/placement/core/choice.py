@@ -35,7 +35,7 @@
    A survival goal narrows the rows likewise, to those that keep it.
 
 When too few devices take data for a profile, `stand_ins` are tried in order: what survives as many losses with fewer
-fragments, which costs more room and breaks no promise. Only then, and only when the bucket allows it, `weaker` ones
+fragments, which costs more space and breaks no promise. Only then, and only when the bucket allows it, `weaker` ones
 follow, copies at the end. Never a single copy: what nobody promised to lose is not stored once.
 """
 
@@ -253,7 +253,7 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
 def _thriftiest(
     profile: Profile, goal: Goal, domains: Domains, reasons: tuple[str, ...]
 ) -> tuple[Profile, tuple[str, ...]]:
-    """What survives as much as the profile for the least room; itself where nothing here costs less."""
+    """Returns the profile that survives as many losses in the least space; the given one if none costs less."""
     at_hand = domains.devices if domains.nodes <= 1 else domains.nodes
     rows = (parse_profile(name) for least, name in LADDERS.get(profile.parity, ()) if at_hand >= least)
     zones = survived(domains, data=profile.data, parity=profile.parity).zones

@@ -106,7 +106,7 @@ class Planner:
         return best if best != NONE else self._any(partition, rank)
 
     def _open_devices(self, partition: int, rank: int) -> Iterator[int]:
-        """Those that fit and have room, in the order of preference."""
+        """Returns the devices that fit and are not full, in order of preference."""
         inside, domains, used, upper = self._inside[partition], self._domains.all, self._used, self._upper
         fits: dict[int, bool] = {}
         for node in self._preference.nodes(partition):

@@ -5,7 +5,7 @@ They differ where a name is an alias (standard -> rs-6-3, raid6-4 -> rs-4-2), wh
 blocks: below `SMALL_BLOCK_BYTES` a Reed-Solomon profile stores M+1 copies, which survive the same losses with half
 the messages to write and one to read.
 Which profile a bucket's word means on a cluster: dwd.blocks.placement.core.choice.
-A block that lies in a depot has that depot's scheme, and no fragments: nothing of it is on this cluster's devices.
+A block that is in a remote tier has that tier's scheme, and no fragments: nothing of it is on this cluster's devices.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ def parse_profile(name: str) -> Profile:
 
 @lru_cache(maxsize=512)
 def parse_scheme(name: str) -> Profile:
-    """The scheme of a stored block: also the copies of small blocks, and depots. Raises InvalidArgument."""
+    """Parses the scheme of a stored block, including small-block copies and remote tiers. Raises InvalidArgument."""
     if is_remote_tier(name):
         return Profile(name=name, kind=Kind.DEPOT, data=0, parity=0)
     return _parse(name, copies_max=SCHEME_COPIES_MAX) or parse_profile(name)

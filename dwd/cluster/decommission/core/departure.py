@@ -1,8 +1,8 @@
-"""What would happen if a node left: where its votes and data go, what is survived meanwhile and after, what there is
-room for, and what speaks against it.
+"""Predicts the effects of a node leaving: where its votes and data go, which failures are survived during and after the
+move, whether the data fits, and the reasons to refuse.
 
 A change is refused when it takes away what is promised: losses of nodes and devices that a profile survives now and
-promises to survive, the last zone but one, losses of voters, a survival goal, or room. `--force` overrides all of it
+promises to survive, the last zone but one, losses of voters, a survival goal, or space. `--force` overrides all of it
 but what could never come to an end: members that an operator pinned to the node.
 """
 
@@ -31,7 +31,7 @@ LISTED_MAX = 12
 
 @frozen
 class Arrival:
-    """What a device that stays is to take. `free`: what it may take now, None when nobody tells."""
+    """The data that a remaining device will receive. `free` is its free space now, or None if unknown."""
 
     device: DeviceId
     node: NodeId
@@ -45,8 +45,8 @@ class Arrival:
 
 @frozen
 class Departure:
-    """`lines`: what is agreed to, stable from one look to the next; `estimates` change with clients' writes.
-    `refusals` and `shortages` (of room, in numbers that change) may be overridden, `blockers` may not.
+    """`lines` are what the operator confirms, and are stable between calls. `estimates` change with client writes.
+    `refusals` and `shortages` (of space, with changing numbers) may be overridden; `blockers` may not.
     """
 
     lines: tuple[str, ...]
@@ -59,7 +59,7 @@ class Departure:
     arrivals: tuple[Arrival, ...]
     survivals: tuple[Survival, ...]
     layout: Layout | None
-    """What it would lead to; None when there is nothing to place."""
+    """The resulting layout, or None if there is nothing to place."""
     bytes: int
 
 
@@ -90,8 +90,8 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
 
 
 def layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None) -> Layout | None:
-    """The layout of the devices that stay. Those of a successor that stand in no layout yet take the places of the
-    ones that go, so that nothing else moves. None: no device stays.
+    """Returns the layout of the remaining devices, or None if there are none. A successor's devices that are in no
+    layout yet replace the departing ones, so that nothing else moves.
     """
     staying = [
         device for device in layout_devices([view for view in facts.devices if view.node != node]) if device.weight > 0
@@ -109,7 +109,7 @@ def layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None)
 
 
 def _renamed(layout: Layout, gone: NodeId, arriving: Iterable[LayoutDevice]) -> Layout:
-    """The old layout with the successor's devices in the places of those that go, the heaviest for the heaviest."""
+    """Returns the old layout with the successor's devices replacing the departing ones, matched by weight."""
     present = {device.device for device in layout.devices}
     fresh = sorted((d for d in arriving if d.device not in present), key=lambda d: (-d.weight, d.device))
     going = sorted((d for d in layout.devices if d.node == gone), key=lambda d: (-d.weight, d.device))
@@ -121,7 +121,7 @@ def _renamed(layout: Layout, gone: NodeId, arriving: Iterable[LayoutDevice]) -> 
 
 
 class _Before:
-    """What is survived now, devices that are down taken off: losing what is lost already costs nothing more."""
+    """The current fault tolerance, without devices that are down: removing those costs nothing more."""
 
     def __init__(self, facts: Facts, node: NodeId, *, dead: bool) -> None:
         placed = {device.device for device in facts.layout.devices} if facts.layout is not None else set()
@@ -223,8 +223,8 @@ def _place(row: NodeRow) -> str:
 
 
 def _arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
-    """What each device that stays takes. The layouts say in which shares, as if all blocks were spread evenly; the rows
-    say how much lies on the node: so the shares are scaled to it, and the sum is what is said to move.
+    """Estimates what each remaining device receives. The layouts give the shares, assuming evenly spread blocks. They
+    are scaled to what the rows place on the node, so they add up to the amount reported as moving.
     """
     given = sum(moved.bytes_out for moved in movement.devices if moved.node == node)
     arrivals, before, taken = list[Arrival](), 0, 0

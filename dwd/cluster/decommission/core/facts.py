@@ -1,4 +1,4 @@
-"""What a plan about nodes is made from: the cluster as it was seen at one moment."""
+"""The cluster snapshot from which node changes are planned."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class GroupFacts:
 
 @frozen
 class Space:
-    """Of a device, in bytes. `free` is what may still be written: the reserve is taken off."""
+    """A device's space in bytes. `free` is what may still be written, and excludes the reserve."""
 
     free: int
     total: int
@@ -77,5 +77,5 @@ class Facts:
         return self.up(absences(self.topology, AbsenceKind.FAILOVER))
 
     def up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
-        """Those of them that are."""
+        """Returns those of `nodes` that are up."""
         return frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP).intersection(nodes)

@@ -1,4 +1,4 @@
-"""What a node's going does to the groups: who takes its votes, and how many more losses each survives."""
+"""Predicts how a node's departure affects each group: who takes its votes, and how many failures it still survives."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class GroupChange:
 
 
 def group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
-    """Of all groups of which `node` is a member, as if it were drained."""
+    """Returns how each group of which `node` is a member would change if the node were drained."""
     present = _with_standing(facts.topology, node, NodeStanding.ACTIVE)
     drained = _with_standing(facts.topology, node, NodeStanding.DRAINING)
     return tuple(
@@ -50,7 +50,7 @@ def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> 
 
 
 def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
-    """Before: as it is, or as it would become with the node, whichever survives more: votes may be moving already."""
+    """The baseline is the safer of the current and the intended members with the node, as votes may be moving."""
     before = group.voters
     ideal = frozenset(wanted(present, group.group, group.configuration).voting)
     after = frozenset(wanted(drained, group.group, group.configuration).voting)
@@ -73,7 +73,7 @@ def _survived(voters: Collection[NodeId], working: Collection[NodeId]) -> int:
 
 
 def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
-    """What is less than the cluster promises (LOSSES_DEFAULT) and less than now; one sentence for groups alike."""
+    """Reports groups that would survive less than both now and LOSSES_DEFAULT. Similar groups share a sentence."""
     told: dict[str, list[str]] = {}
     off = facts.failed_over()
     working = {group.group: group.working & group.voters for group in facts.groups}

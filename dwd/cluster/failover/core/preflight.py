@@ -88,7 +88,7 @@ def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> I
 
 
 def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains) -> Iterator[tuple[str, bool]]:
-    """Yields how each policy would be written on the domains that have room, and whether it could be at all."""
+    """Yields how each policy would be written on the domains that have space, and whether it could be at all."""
     if picture.layout is None:
         return
     for policy, bucket in sorted(policies.items(), key=lambda one: one[1]):

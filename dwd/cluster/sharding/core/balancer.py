@@ -60,7 +60,7 @@ class ShardBalancer:
     """In each window, call `observe`, then `keys_wanted`, then `decide` with those keys."""
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
-        """`seasons` are what an earlier leader of control had learnt."""
+        """`seasons` are what an earlier control leader had learnt."""
         self._inherited = dict(seasons or {})
         self._windows = 0
         self.watches: dict[GroupId, Watch] = {}

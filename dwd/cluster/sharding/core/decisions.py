@@ -66,7 +66,7 @@ class Decision:
 
 @frozen
 class DecisionRow:
-    """A decision as control keeps it. `job` is the name of the job that it started."""
+    """A decision as the control group keeps it. `job` is the name of the job that it started."""
 
     unix_ms: int
     mode: str

@@ -35,7 +35,7 @@ SEASONAL_RISE_MIN = 1.1
 
 @frozen
 class Seasons:
-    """What is worth keeping when control changes leaders. Its size is fixed; the figures are logarithms."""
+    """What is worth keeping when the control leader changes. Its size is fixed; the figures are logarithms."""
 
     base: float | None = None
     """None until one quarter of an hour of this shard was seen."""

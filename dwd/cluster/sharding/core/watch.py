@@ -1,4 +1,4 @@
-"""What the leader of control remembers of one shard from window to window."""
+"""What the control leader remembers of one shard from window to window."""
 
 from __future__ import annotations
 

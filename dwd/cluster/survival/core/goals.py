@@ -1,10 +1,10 @@
-"""Judges whether a bucket's survival goal is kept.
+"""Checks whether a bucket's survival goal is met.
 
     not kept   one domain could not be lost even if everything that is down came back
     at risk    it could once all is back and repaired, but not now
     kept       any one domain may be lost now
 
-Data and metadata both count: an object is of no use without the quorum of its shard and of control.
+Data and metadata both count: an object is of no use without the quorum of its shard and of the control group.
 """
 
 from __future__ import annotations

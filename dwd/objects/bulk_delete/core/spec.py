@@ -36,7 +36,7 @@ def read_spec(kind: str, arguments: Mapping[str, str]) -> DeleteSpec:
     bucket, prefix = arguments.get("bucket", ""), arguments.get("prefix", "")
     BUCKET_NAME.check(bucket)
     if kind == DELETE:
-        if not prefix:  # more often an unset variable of a script than a wish
+        if not prefix:  # more often an unset variable of a script than intended
             raise InvalidArgument(
                 "emptying.no_prefix", "the prefix is empty", hint=f"see `dwctl bucket empty {bucket}`"
             )

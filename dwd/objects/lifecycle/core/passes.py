@@ -69,7 +69,7 @@ class Pass:
 
 
 def decode_pass(encoded: bytes) -> Pass | None:
-    """None where there is none, or one that this daemon cannot read: it begins anew."""
+    """Returns None if there is no pass or this daemon cannot read it. The pass then starts over."""
     try:
         return Pass(**json.loads(encoded)) if encoded else None
     except (ValueError, TypeError):

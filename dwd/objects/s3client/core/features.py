@@ -33,7 +33,7 @@ def is_probe(key: str) -> bool:
 
 
 def needed_for(precondition: Precondition, features: Features) -> Feature | None:
-    """Returns the feature by which the server judges a precondition, or None if it has none."""
+    """Returns the feature by which the server checks a precondition, or None if it has none."""
     fitting = (Feature.IF_MATCH, Feature.IF_MATCH_UNQUOTED) if precondition.if_match else (Feature.IF_NONE_MATCH,)
     return next((one for one in fitting if one in features), None)
 

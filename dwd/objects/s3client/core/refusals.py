@@ -85,7 +85,7 @@ _BY_STATUS: Mapping[int, str] = {
 """
 _INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
-"""With these a server says that it has no room. The error then has the field `full`."""
+"""With these a server says that it has no space. The error then has the field `full`."""
 
 
 @frozen

@@ -11,7 +11,7 @@ from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.regions.failover.core.phi import PHI_SUSPECT
 
 RENEW_MS = 10_000
-"""A report is made anew this often while it says the same."""
+"""An unchanged report is renewed this often."""
 FRESH_MS = 30_000
 """An older report is no evidence."""
 

@@ -139,7 +139,7 @@ def secede(federation: Federation) -> FederationConfig:
         replace(one, state=RegionState.ACTIVE if one == own else RegionState.REMOVED, successor=0, seeding=False)
         for one in charter.regions
     )
-    # Pacts close in order, or writes that were chosen and are still drafts here would be swept away.
+    # Strong configs close in order, or chosen writes that are still drafts here would be swept away.
     pacts = tuple(replace(pact, state=PactState.CLOSING) for pact in charter.pacts if own.number in pact.holders)
     return FederationConfig(
         identity=f"{own.cluster}/{charter.revision}", revision=charter.revision + 1, regions=regions, pacts=pacts

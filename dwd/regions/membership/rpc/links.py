@@ -105,7 +105,7 @@ class GrpcLinks:
         self.charter_changed()
 
     def charter_changed(self) -> None:
-        """Trusts the authorities that the charter names now, and drops channels that it no longer wants."""
+        """Trusts the authorities in the current federation config, and drops channels that are no longer needed."""
         federation = self._federation()
         if federation is None:
             return

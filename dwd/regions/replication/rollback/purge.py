@@ -50,7 +50,7 @@ _PURGED = counter(
 
 @frozen
 class Purge:
-    """Purges one bucket. The charter and the accounts of the peer have been merged before."""
+    """Purges one bucket. The federation config and the accounts of the peer have been merged before."""
 
     meta: MetaClient
     links: Links
@@ -80,7 +80,7 @@ class Purge:
                 raise
 
     async def withdraw_unvoted(self, pact: Pact) -> None:
-        """Takes back what disks from before the pact have written without a vote. Objects become conflict records."""
+        """Withdraws what disks older than the strong config wrote without a vote. Objects become conflict records."""
         name, trees = self.row.name, Trees(self.meta, self.clock)
         if await self._is_founded(pact):
             return
@@ -103,7 +103,7 @@ class Purge:
         return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
-        """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place.
+        """A peer that joined after the strong config may lack the earlier objects, so a voter is asked instead.
 
         If all voters are failed over the peer is asked after all, and what it lacks becomes a conflict record.
         """
@@ -115,7 +115,7 @@ class Purge:
         return replace(self, peer=max(unfenced, key=lambda one: one.takes_writes, default=self.peer), heard=Watermark())
 
     async def _unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
-        """Every write from before the pact had reached the peer, which has seen it or forgotten its deletion."""
+        """All writes before the strong config reached the peer, which has seen them or forgotten their deletion."""
         lowest = lowest_dot(self.own.number)
         own = (one for one in page if region_of(one.dot) == self.own.number and not is_displaced(one.slot.name))
         unsent = [one for one in own if one.delivery is not Delivery.ACKNOWLEDGED and one.dot != lowest]
@@ -163,9 +163,9 @@ class Purge:
                 await self._keep_closed(overruled)
 
     async def _keep_closed(self, overruled: Mapping[Sighting, Stamp]) -> None:
-        """Fetching a ruling makes a record of the winner here. A tombstone prevents that if the peer has closed it.
+        """Fetching a resolution makes a record of the winner here. A tombstone prevents that if the peer has closed it.
 
-        Each winner comes with the dot of its ruling. No record of it was closed before that.
+        Each winner comes with the dot of its resolution. No record of it was closed before that.
         """
         found = await find_entries(self.meta, self.row.name, (one.slot for one in overruled), deadline=self._soon())
         same = [one for one in overruled if one.slot in found and found[one.slot].changed == one.changed]

@@ -87,7 +87,7 @@ class Watermark:
 
 @frozen
 class WatermarkAnswer:
-    """The highest watermark that the asker has told. `behind`: who answers is catching up with the asker."""
+    """The highest watermark that the caller has reported. `behind`: the responder is catching up with the caller."""
 
     heard: Watermark
     behind: bool = False
@@ -95,7 +95,7 @@ class WatermarkAnswer:
 
 @frozen
 class TellWatermark(Ask[WatermarkAnswer]):
-    """Has a region remember the asker's watermark. With number 0 it only asks."""
+    """Has a region remember the caller's watermark. With number 0 it only asks."""
 
     audience: ClassVar[Audience] = Audience.STALE
     watermark: Watermark
@@ -125,7 +125,7 @@ class Watermarks:
         links.serve(TellWatermark, self._answer)
 
     def behind(self) -> dict[Region, Behind]:
-        """Returns the peers that this region has to catch up with, as this node's copy of control has them."""
+        """Returns the peers that this region has to catch up with, as the local control state has them."""
         known = {one.name: one.value for one in self._behind.known(self._meta.view)}
         return {peer: known[peer.cluster] for peer in self._federation().peers() if peer.cluster in known}
 
@@ -169,7 +169,7 @@ class Watermarks:
         )
 
     async def check_at_start(self, done: asyncio.Event) -> None:
-        """Waits for control, asks each peer once, and sets `done`. It then goes on asking until one has answered."""
+        """Waits for the control group, asks each peer once, and sets `done`. It keeps asking until one answers."""
         while not done.is_set():
             try:
                 await self._meta.refresh_view(deadline=self._soon())

@@ -34,7 +34,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 2.0
 HURRY_SECONDS = 0.5
 TELL_SECONDS = 10.0
-"""Between two watermarks while objects change. A change of users, keys or buckets is told at once."""
+"""The interval between watermarks while objects change. A change of users, keys or buckets is reported at once."""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -52,7 +52,7 @@ class _Peer:
 
 
 class RollbackWatch:
-    """Implements `Worker`. The leader of control tells and catches up. A region at rest tells nothing.
+    """Implements `Worker`. The control leader tells and catches up. A region at rest tells nothing.
 
     `learn_pacts` returns once every shard knows which buckets a peer takes to be strong.
     """
