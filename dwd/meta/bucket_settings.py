@@ -1,5 +1,5 @@
-"""Changing what objects depend on: in control first, under a new epoch, then at every shard that may hold keys of the
-bucket. From then on no shard takes a command of somebody who saw the bucket before.
+"""Changes bucket settings: in the control group first, under a new epoch, then at every shard that may hold keys of the
+bucket. From then on no shard accepts a command that is based on the older settings.
 
 Repeatable: whoever finds it changed already tells the shards again.
 """

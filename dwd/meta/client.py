@@ -98,7 +98,7 @@ class MetaClient:
 
     @property
     def view(self) -> ControlView:
-        """This node's copy of control, for whatever may be a moment old."""
+        """This node's copy of the control group, for reads that may be slightly stale."""
         return self._view
 
     @property
@@ -141,7 +141,7 @@ class MetaClient:
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence or current_fence())
 
     async def trail(self, command: TrailCommand, *, deadline: float) -> Receipt:
-        """Propose to the group of the audit trail."""
+        """Proposes a command to the audit log's group."""
         return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
     async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
@@ -153,7 +153,7 @@ class MetaClient:
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
-        """Raise the group's active version to this one, by one. The ledger says `by` whom."""
+        """Raises the group's active version by one, to this version. The migration history records `by`."""
         return await self._proposer.propose(group, SetVersion(version=version, by=by), deadline=deadline)
 
     async def migrate(
@@ -171,7 +171,7 @@ class MetaClient:
         await self._freshness.refresh(deadline)
 
     async def read(self, query: Query[A], *, deadline: float) -> A:
-        """Linearizable answer: a keyed query from the owner of its (bucket, key), a control query from control."""
+        """Reads linearizably from the shard that owns the query's (bucket, key), or from the control group."""
         if isinstance(query, _KEYED_QUERIES):
             return await self.read_key(query.bucket, query.key, query, deadline=deadline)
         if isinstance(query, ShardQuery):
@@ -257,7 +257,7 @@ class MetaClient:
             await self._publish_notifications(name, deadline)
 
     async def _publish_notifications(self, bucket: str, deadline: float) -> None:
-        """Gives the bucket's shards the notification rules that control has now."""
+        """Gives the bucket's shards the notification rules that the control group has now."""
         await self.refresh_view(deadline=deadline)
         if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
@@ -272,18 +272,18 @@ class MetaClient:
         return self._router.leads(group)
 
     def shards(self) -> tuple[GroupId, ...]:
-        """All shard groups of the map; none before the cluster is initialised, or this copy of control knows of it."""
+        """Returns all shard groups, or none until this node knows that the cluster is initialised."""
         return tuple(dict.fromkeys(r.group for r in self._view.topology().shard_map.ranges))
 
     def has_trail(self) -> bool:
-        """Whether the group of the audit trail exists, as far as this node's copy of control knows."""
+        """Returns whether the audit log's group exists, according to this node's copy of the control group."""
         try:
             return self._view.has_records(FOUNDED_KIND)
-        except DwError:  # there is no copy of control here now
+        except DwError:  # there is no copy of the control group here now
             return False
 
     def groups(self) -> tuple[GroupId, ...]:
-        """All groups of the cluster: control, the shards, and the audit trail once it exists."""
+        """Returns all groups: the control group, the shards, and the audit log's group once it exists."""
         return (CONTROL_GROUP, *self.shards(), *((AUDIT_GROUP,) if self.has_trail() else ()))
 
     def stopped_unix_ms(self) -> int:

@@ -1,4 +1,4 @@
-"""Deleting a bucket: begin in control, seal every shard that may hold its keys, verify emptiness, finish;
+"""Deleting a bucket: begin in the control group, seal every shard that may hold its keys, verify emptiness, finish;
 or undo all of it.
 
 Every step can be repeated, so a deletion that broke off half-way is completed, or undone, by the next one. Each
@@ -6,8 +6,8 @@ deletion has its own epoch, so steps of an older one that come late change nothi
 is refused before anything is closed.
 
 Other packages take part through hooks, whoever deletes: a client, the worker, or another region.
-* `checks` run early too, but decide once the bucket is DELETING. So work that first registers in control, and then
-  waits while its bucket is DELETING, is either seen by them or finds the deletion over.
+* `checks` run early too, but decide once the bucket is DELETING. So work that first registers in the control group, and
+  then waits while its bucket is DELETING, is either seen by them or finds the deletion over.
 * `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
 """
 
@@ -165,7 +165,7 @@ async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadlin
 
 async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
     """A new epoch first: shards then accept writes of those who saw the bucket active again, and of nobody older. If
-    somebody else has undone it, or begun anew, the rest is theirs.
+    somebody else has undone it, or begun again, the rest is theirs.
     """
     with suppress(Conflict, NotFound):
         cancelled = await steps.control(CancelDeleteBucket(name=name, epoch=epoch), deadline=deadline)

@@ -1,4 +1,4 @@
-"""Records an event that no command of control implies."""
+"""Records an event that no command of the control group implies."""
 
 from __future__ import annotations
 

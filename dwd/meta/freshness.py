@@ -1,15 +1,15 @@
-"""How old this node's copy of control may be: what authenticates callers asks here before it believes the copy.
+"""Bounds the staleness of this node's copy of the control group. Authentication checks it before trusting the copy.
 
-Every CONFIRM_SECONDS a linearizable read of control is begun. When it returns, the copy has applied all that the leader
-had committed at that time, confirmed by a quorum: the copy is as fresh as the moment the read began, and may be trusted
-for FRESHNESS_SECONDS from then. So whatever was revoked is refused here at most FRESHNESS_SECONDS later, and a request
-costs two looks at a clock, not a round trip.
+Every CONFIRM_SECONDS a linearizable read of the control group is begun. When it returns, the copy has applied all that
+the leader had committed at that time, confirmed by a quorum: the copy is as fresh as the moment the read began, and may
+be trusted for FRESHNESS_SECONDS from then. So whatever was revoked is refused here at most FRESHNESS_SECONDS later, and
+a request costs two looks at a clock, not a round trip.
 
 A leader that was only *heard* proves nothing: applying may be paused (a full disk), or the leader deposed. A replica in
 quarantine or stopped is not believed at all, however lately it was confirmed.
 
 Hazard: a machine that was suspended may count none of it on the monotonic clock. So the wall clock must agree: a copy
-whose age by either clock is past the limit is confirmed anew. A wall clock that jumps costs one confirmation.
+whose age by either clock is past the limit is confirmed again. A wall clock that jumps costs one confirmation.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ WAIT_SECONDS = 1.0
 LED_WAIT_SECONDS = 15.0
 """A caller waits so long while control has a leader: the cluster is only busy, and a refusal fails uploads."""
 START_SECONDS = 5.0
-"""So long after the doors open, callers wait for the first confirmation: the other nodes have yet to call back."""
+"""How long after the listeners open callers wait for the first confirmation, while other nodes reconnect."""
 STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
 HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
 

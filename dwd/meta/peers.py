@@ -1,4 +1,4 @@
-"""Other nodes as proposals and questions see them: a port with a gRPC twin in `dwd.meta.rpc`."""
+"""The port for sending proposals and queries to other nodes. `dwd.meta.rpc` implements it with gRPC."""
 
 from __future__ import annotations
 

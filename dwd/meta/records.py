@@ -45,7 +45,7 @@ class RecordCopy(Protocol):
 
 @frozen
 class Kept(Generic[V]):
-    """A value as control has it."""
+    """A value as the control group has it."""
 
     name: str
     value: V

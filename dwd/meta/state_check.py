@@ -56,7 +56,7 @@ class StateChecker:
         self.to_rescan: set[GroupId] = set()
         """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
         self.scan_first: set[GroupId] = set()
-        """Groups of which a reader has met a wrong replica."""
+        """Groups in which a reader has found a diverged replica."""
         self.on_wrong: list[Callable[[GroupId, str], None]] = []
         """Each is called once when a replica here is found wrong, by its own scan or by the majority."""
 

@@ -1,4 +1,4 @@
-"""This node's copy of control, read in place: for authentication, routing and placement, which may be a moment old.
+"""This node's copy of the control group, read in place for authentication, routing and placement. It may be stale.
 
 Hazard: a copy that lost contact would honour revoked keys for ever: who authenticates asks `dwd.meta.freshness` too.
 """
@@ -51,13 +51,13 @@ A = TypeVar("A")
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
 """What a watcher is told of unless it says otherwise: jobs change each second while one runs."""
 CACHED_MAX = 10_000
-"""Buckets, users and keys remembered, each; past it the cache starts anew."""
+"""Buckets, users and keys remembered, each; past it the cache starts over."""
 
 
 class ControlView:
     """Point reads and cached snapshots of the local control database. All calls are on the event loop and short.
 
-    Everything raises Unavailable while this node has no copy of control.
+    Everything raises Unavailable while this node has no copy of the control group.
     """
 
     def __init__(self, databases: Readable) -> None:
@@ -97,14 +97,14 @@ class ControlView:
         return self._topology[1]
 
     def topology_or_none(self) -> Topology | None:
-        """None while this node has no copy of control."""
+        """None while this node has no copy of the control group."""
         try:
             return self.topology()
         except DwError:
             return None
 
     def stored_settings(self) -> tuple[tuple[SettingRow, ...], SettingsHistory]:
-        """Reads the settings and their history anew, both at one moment."""
+        """Reads the settings and their history again, both at one moment."""
         return self._read(lambda reader: (read.topology(reader).settings, history(reader, GetSettingsHistory())))
 
     def bucket(self, name: str) -> BucketRow | None:
@@ -133,7 +133,7 @@ class ControlView:
         )
 
     def federation(self) -> Federation | None:
-        """None while this cluster is no region; the same object until the charter changes."""
+        """Returns None outside a federation, and otherwise the same object until the federation config changes."""
         version = self._versions[Part.REGIONS]
         if self._federation is None or self._federation[0] != version:
             self._federation = (version, federation_config.federation_of(self._read(federation_config.charter_row)))
@@ -150,14 +150,14 @@ class ControlView:
         )
 
     def pact(self, bucket: str) -> Pact | None:
-        """Returns the pact of this region's bucket of that name, if it has one."""
+        """Returns the strong-bucket config of this region's bucket of that name, if it has one."""
         federation = self.federation()
         if federation is None or not federation.charter.pacts:
             return None
         return federation.charter.pact_of(bucket, self.shared_bucket(bucket))
 
     def bucket_notes(self, name: str, identity: int) -> Notes:
-        """Returns the account of a bucket, read anew each time. It is empty for one that is not known here."""
+        """Returns the account of a bucket, without caching. It is empty for one that is not known here."""
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_heard_of_bucket(self, name: str, identity: int) -> bool:
@@ -175,7 +175,7 @@ class ControlView:
             yield self._read(partial(protections.unshown, name=name))
 
     def events(self, query: ListEvents) -> EventsAnswer:
-        """Returns a page of the history, read anew each time."""
+        """Returns a page of the history, without caching."""
         return self._read(lambda reader: events.page(reader, query))
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:
@@ -201,7 +201,7 @@ class ControlView:
         )
 
     def document(self, bucket: str, kind: str) -> BucketDocument | None:
-        """One document with when it changed, read anew each time."""
+        """One document with when it changed, without caching."""
         found = self._read(lambda reader: documents.documents(reader, bucket)).documents
         return next((one for one in found if one.kind == kind), None)
 
@@ -273,7 +273,7 @@ class ControlView:
         )
 
     def oldest_access_key(self) -> AccessKeyRow | None:
-        """Returns the oldest that is enabled, read anew each time."""
+        """Returns the oldest that is enabled, without caching."""
         return self._read(read.oldest_access_key)
 
     def api_token(self, token: str) -> ApiTokenRow | None:
@@ -284,7 +284,7 @@ class ControlView:
         )
 
     def admins(self, limit: int) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
-        """Returns up to so many access keys, and as many tokens, of administrators, read anew each time."""
+        """Returns up to so many access keys, and as many tokens, of administrators, without caching."""
         return self._read(lambda reader: (read.admin_keys(reader, limit), api_tokens.admin_tokens(reader, limit)))
 
     def group_of(self, bucket: str, key: str) -> GroupId:
@@ -319,7 +319,7 @@ class ControlView:
         return sum(self._versions[part] for part in parts)
 
     def watch(self, callback: Callable[[], None], parts: frozenset[Part] = WATCHED) -> Callable[[], None]:
-        """Call on the event loop after one of these parts of control changed (coalesced); returns what ends it."""
+        """Calls back on the event loop after one of these parts changes (coalesced). Returns a function to cancel."""
         number = self._next_watcher
         self._next_watcher += 1
         self._watchers[number] = (parts, callback)

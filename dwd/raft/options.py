@@ -68,7 +68,7 @@ class HostOptions:
             raise InvariantViolation("host options must be positive")
 
     def node_options(self, group: GroupId) -> NodeOptions:
-        """Return the options of a group's core. Every node goes by its own copy of control, so none is spared there."""
+        """Returns the options of a group's core. The control group spares no replica, as every node reads its own."""
         return NodeOptions(
             tick_ms=self.tick_ms,
             election_ticks_min=self.election_ticks,

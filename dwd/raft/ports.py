@@ -1,4 +1,4 @@
-"""What the host needs from a group's state machine and from the log, as protocols with twins in the tests."""
+"""What the host needs from a group's state machine and from the log, as protocols with fakes in the tests."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class StateMachine(Protocol):
 
     def scan(self, rows_max: int) -> Scan:
         """One step of recomputing the hash from the rows, to be compared with the one kept; after the last step the
-        next call begins anew. Raises Corrupt.
+        next call starts over. Raises Corrupt.
         """
         ...
 

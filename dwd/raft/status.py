@@ -82,7 +82,7 @@ class GroupStatus:
     state_hash: StateHash | None = None
     """At the newest checkpoint applied here."""
     alarm: str | None = None
-    """What an operator must know and the cluster cannot mend by itself, as far as this replica's node found out."""
+    """What an operator must know and the cluster cannot repair by itself, as far as this replica's node found out."""
     last_term: Term = ZERO_TERM
     """Of the entry at `last`."""
     witness: bool = False

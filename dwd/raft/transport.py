@@ -1,4 +1,4 @@
-"""How the hosts of a cluster reach each other: a port with a gRPC twin (`dwd.raft.rpc`) and an in-memory one in tests.
+"""The port by which hosts reach each other. `dwd.raft.rpc` implements it with gRPC, and tests with an in-memory fake.
 
 Raft tolerates loss, so `send` never waits: what does not fit a bounded queue is dropped. Snapshots are bulk and
 travel on streams of their own.
@@ -61,7 +61,7 @@ class Beat:
     """A node lives: sent for all groups that rest, to every node with a member of one. In the group `NODES`."""
 
     boot: int
-    """Random bits of the sender's run: other ones tell that it started anew and leads nothing any more."""
+    """A random id of the sender's run. A new one shows that it has restarted and leads nothing."""
     resting: int
     """Digest of the groups that the sender leads, that rest, and that have a member on the receiver."""
     source: ReplicaId = NO_REPLICA

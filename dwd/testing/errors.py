@@ -1,4 +1,4 @@
-"""The errors that the twins of the file port raise, as the operating system would have them."""
+"""The errors that the fakes of the file port raise, as the operating system would have them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A twin of the file port that wraps another and fails on demand."""
+"""A fake of the file port that wraps another and fails on demand."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A twin of the file port for tests and the simulator: it forgets what was not synced.
+"""A fake of the file port for tests and the simulator: it forgets what was not synced.
 
 The model of `MemoryFiles.power_loss` is harsher than most file systems: every unsynced write survives sector by
 sector or not at all, in any order; changes of size likewise; each directory change since its `sync_directory` too. A

@@ -1,6 +1,6 @@
 """What operators have announced about a node: it is in maintenance, failed over, or relieved of leading.
 
-Each announcement is a row among the settings of control, so every node reads it from memory:
+Each announcement is a row among the settings of the control group, so every node reads it from memory:
 
     absence.KIND.NODE   {"seconds": 1800, "closed": false, "job": 0, "by": "ann", "reason": "", "asked_ms": ...}
 
@@ -23,7 +23,7 @@ from dwd.meta.core.control.rows import SettingRow
 
 PREFIX = "absence."
 VERSION = 15
-"""From this version of control on, every node heeds absences and survival goals."""
+"""From this version of the control group on, every node heeds absences and survival goals."""
 FAILOVER_JOBS = "failover."
 """How the kinds of the jobs begin that fail over inside a region."""
 REASON_CHARACTERS_MAX = 100
@@ -55,7 +55,7 @@ class Notice:
 
 @frozen
 class Absence:
-    """A notice as control keeps it. `stored` is the text of its row."""
+    """A notice as the control group keeps it. `stored` is the text of its row."""
 
     kind: AbsenceKind
     node: NodeId

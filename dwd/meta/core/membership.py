@@ -9,7 +9,7 @@ Invariants:
 * a member that is merely down is not replaced: it comes back with its log. One whose node says it has no such
   replica, or a broken one, is (REPLACE_LOST);
 * a leader that is to vote no longer hands leadership over before anything else;
-* a node that is drained votes nowhere and holds no shard; of control it keeps a copy, as every node does.
+* a node that is drained votes nowhere and holds no shard; like every node, it keeps a copy of the control group.
 """
 
 from __future__ import annotations

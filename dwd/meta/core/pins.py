@@ -1,13 +1,13 @@
 """Members that an operator chose: `pinned` instead of what the cluster thinks best, until the operator lets go.
 
-A pin names the nodes of one group with what each is to be there. It is a setting of control: it outlives whoever
-leads, is changed by compare-and-swap, and is what the membership worker works towards. Operators and worker never pull
-in two directions, since operators change the aim and the worker alone takes the steps.
+A pin names the nodes of one group with what each is to be there. It is a setting of the control group: it outlives
+whoever leads, is changed by compare-and-swap, and is what the membership worker works towards. Operators and worker
+never pull in two directions, since operators change the aim and the worker alone takes the steps.
 
     raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      ids of nodes, 16 hex digits
 
 A member whose log is gone is still replaced under a new id on its node; a node that left the cluster is no longer
-meant. Of control every other node listens, pinned or not.
+meant. Every other node is a learner of the control group, pinned or not.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def as_it_is(group: GroupId, present: Configuration) -> Pin:
 
 
 def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
-    """Raises AlreadyExists unless it is that already, but for a listener of control, whom nobody had to add."""
+    """Raises AlreadyExists for a member, unless it is a learner of the control group that gets another role."""
     present = pin.roles.get(node)
     listens = pin.group == CONTROL_GROUP and present is MemberRole.LEARNER
     if present is not None and not (listens and role is not MemberRole.LEARNER):

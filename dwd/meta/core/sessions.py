@@ -65,7 +65,7 @@ class Sessions:
         self._forgot = self._forgot_written = 0 if forgetting is None else forgetting.used
 
     def register(self, session: int, index: LogIndex, *, known: int = 0) -> None:
-        """Repeatable. Makes room by forgetting the idle and, at the limit, the least recently used.
+        """Repeatable. Evicts idle sessions and, at the limit, the least recently used.
 
         `known` is an index that had been applied when the id was chosen. Raises Conflict meta.session_stale when a
         session was forgotten after it, which may have been this one; the error's `index` will do for another id.

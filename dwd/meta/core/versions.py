@@ -3,7 +3,7 @@
 Every group stores its active version, and a command of its own log (`SetVersion`) raises it by one. What a command
 does, and how the tables look, follows from the active version alone, never from the binary: so daemons of different
 age apply the same log to the same rows. A group begins at OLDEST whoever creates it: `schema/*.sql` makes its tables.
-Only the group of the audit trail begins later, so migrations meet three kinds of groups.
+Only the group of the audit log begins later, so migrations meet three kinds of groups.
 
 Up to version 17 a function makes the tables of each version, and there is no way back. From then on migrations do
 (`dwd.meta.core.migrations`), and a version can be lowered again.
@@ -72,7 +72,7 @@ def _quotas_and_classes(tx: Tx) -> None:
 
 
 def _regions(tx: Tx) -> None:
-    """Version 12 gives control a charter and accounts, and shards entries and conflict records."""
+    """Version 12 adds the control group's federation config and accounts, and shards' entries and conflict records."""
     shared_control.upgrade(tx)
     shared_shard.upgrade(tx)
     versions.add_displaced(tx)
@@ -95,12 +95,12 @@ def _operations(tx: Tx) -> None:
 
 
 def _seeing(tx: Tx) -> None:
-    """Version 16 gives control the tallies of SLOs. It also lets one command change several records, as alerts need."""
+    """Version 16 adds SLO counters to the control group, and lets one command change several records, for alerts."""
     tallies.upgrade(tx)
 
 
 def _trust(_tx: Tx) -> None:
-    """Version 17 changes no table. It says that every node can hold the group of the audit trail."""
+    """Version 17 changes no table. It says that every node can hold the group of the audit log."""
 
 
 UPGRADES: Mapping[int, Upgrade] = {

@@ -75,11 +75,11 @@ class RunningJob(Protocol):
         ...
 
     async def wait(self, seconds: float) -> None:
-        """Rest, as a step does that waits for others to act."""
+        """Sleeps, for a step that waits for others."""
         ...
 
     async def control(self, command: ControlCommand) -> Receipt:
-        """Propose to control under this lease."""
+        """Propose to the control group under this lease."""
         ...
 
     async def record(self, event: RecordEvent) -> None:

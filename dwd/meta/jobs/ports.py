@@ -1,4 +1,4 @@
-"""What jobs need of metadata: `dwd.meta.client.MetaClient` has it, and so does a twin in memory."""
+"""The metadata interface that jobs need. `dwd.meta.client.MetaClient` and an in-memory fake implement it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ A = TypeVar("A")
 
 
 class JobView(Protocol):
-    """This node's copy of control, which may be a moment old."""
+    """This node's copy of the control group, which may be a moment old."""
 
     def live_jobs(self) -> tuple[JobRow, ...]: ...
 

@@ -189,7 +189,7 @@ class JobRunner:
             receipt = await self._meta.control(command, deadline=asked_at + self._options.propose)
         except (Conflict, NotFound):
             return  # another was faster, or an operator
-        # What was seen before the lease may be older than it: a runner's last cursor, an operator's wish to cancel.
+        # What was read before the lease may be stale: a runner's last cursor, or an operator's request to cancel.
         leased = (await self._meta.read(GetJob(job=row.job), deadline=asked_at + self._options.propose)).job
         if leased is None or leased.epoch != receipt.count:
             return

@@ -28,7 +28,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.threads import started_pool
 
 READERS_MAX = 64
-"""Groups with connections open for reading; beyond them the first that opened close. Reading anew opens anew."""
+"""The most groups with open read connections. Beyond it the oldest close, and reopen on their next read."""
 
 _FOLDER = re.compile(r"group-([0-9a-f]{16})")
 
@@ -78,7 +78,7 @@ class Databases:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def open(self, group: GroupId) -> StateMachine:
-        """For `Host(machines=...)`. Raises Corrupt: the host has it discarded and seeds the group anew."""
+        """For `Host(machines=...)`. Raises Corrupt: the host has it discarded and seeds the group again."""
         machine = SqliteMachine(
             folder_of(self._root, group),
             cluster=self._cluster,
@@ -133,7 +133,7 @@ class Databases:
         self._machine(group).copy_snapshot(target)
 
     def mirrors(self, group: GroupId) -> Mirrors:
-        """For work on the group's lane (`Host.examine`). Raises Unavailable when the group is not on this node."""
+        """Call it on the group's work queue (`Host.examine`). Raises Unavailable if the group is not on this node."""
         return self._machine(group).mirrors
 
     def version(self, group: GroupId) -> int:
@@ -148,7 +148,7 @@ class Databases:
 
     def known_to(self, group: GroupId) -> int:
         """Up to which version every member of the group knows its commands. The group itself may not be here, or its
-        copy far behind: a version of control, which every node has, is known to all nodes just as well.
+        copy far behind: a version of the control group, which every node has, is known to all nodes just as well.
         """
         return max(self.version(group), self.version(CONTROL_GROUP))
 

@@ -52,7 +52,7 @@ class GuestDatabases:
             self.follow(group, number)
 
     def changed(self, parts: frozenset[Part]) -> None:
-        """Tells the watchers that the daemon has changed these parts of control."""
+        """Tells the watchers that the daemon has changed these parts of the control group."""
         for callback in self._watchers:
             callback(parts)
 

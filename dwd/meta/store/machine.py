@@ -61,7 +61,7 @@ Changed = Callable[[frozenset[Part]], None]
 
 @frozen
 class Live:
-    """What readers open. `number` counts the generations this process has seen: a change means: open anew."""
+    """The database that readers open. `number` counts this process's generations; readers reopen when it changes."""
 
     path: Path
     number: int
@@ -216,7 +216,7 @@ class SqliteMachine:
         self._tell(everything=True)
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
-        """At `index` only on the group's lane."""
+        """At `index` only on the group's work queue."""
         newest = self._hasher.newest
         if index is None or (newest is not None and newest.index == index):
             return newest

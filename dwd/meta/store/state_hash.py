@@ -93,7 +93,7 @@ class StateHasher:
     # -- kept with every batch ----------------------------------------------------------------------------------
 
     def load(self, position: SnapshotMeta, *, version: int) -> None:
-        """Take over what is stored for the rows at `position`, or make it anew. A scan under way begins again.
+        """Take over what is stored for the rows at `position`, or recompute it. A scan under way begins again.
         Raises Corrupt when sums and position do not belong together: one transaction wrote both.
         """
         self._version = version
@@ -120,7 +120,7 @@ class StateHasher:
 
     def upgraded(self, version: int) -> None:
         """The active version is another from here on. A change of a table's columns tells nothing of its rows: the
-        sums of the tables that look different are made anew, those of the others go on.
+        sums of the tables that look different are recomputed, those of the others go on.
         """
         schema = self._tables()
         for table in self._schema.keys() | schema.keys():

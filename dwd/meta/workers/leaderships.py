@@ -1,6 +1,6 @@
 """Spreads leaderships over the nodes: who leads a group orders its writes and heals its blocks, so both spread with it.
 
-On the leader of control, which asks every node what it leads and has a few groups at a time handed over
+On the control group leader, which asks every node what it leads and has a few groups at a time handed over
 (`dwd.meta.core.leaderships` decides). A node that just came, and a group that was just moved, are left in peace for a
 while: nodes that come and go do not pull leaderships to and fro.
 """
@@ -25,7 +25,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SETTLE_SECONDS = 10.0
-"""A leader of control looks so long before it moves anything; a node is given nothing so long after it came."""
+"""How long a new control group leader waits before any move, and a new node before it gets a leadership."""
 REST_SECONDS = 60.0
 """A group that was moved, or could not be, is left alone for so long."""
 MOVES_AT_ONCE = 8

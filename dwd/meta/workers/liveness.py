@@ -1,4 +1,4 @@
-"""Turns what the leader of control hears of other nodes into transitions that everyone sees."""
+"""Turns what the control group leader hears of other nodes into transitions that everyone sees."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PROPOSE_SECONDS = 5.0
 
 
 class LivenessWorker:
-    """Judges members of control only: a node that was just admitted has had no reason to speak yet."""
+    """Judges members of the control group only: a node that was just admitted has had no reason to speak yet."""
 
     name = "meta.liveness"
     idle_seconds = 0.5

@@ -122,7 +122,7 @@ class MembershipWorker:
 
     def _needs_a_look(self, group: GroupId) -> bool:
         if group == AUDIT_GROUP and not self._view.has_records(FOUNDED_KIND):
-            return False  # its founder may yet have to begin it anew
+            return False  # its founder may yet have to begin it again
         resting = self._host.hibernates(group) and self._idle_groups.get(group) is self._view.topology()
         return not resting and self._host.leads(group) and not self._is_handed_on(group)
 
@@ -181,8 +181,8 @@ class MembershipWorker:
         return next_step(wanted(topology, status.group, status.configuration), seen)
 
     def _admissible(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
-        """Whether to give it a replica now. A node that is down and no member of control is asked now and then: it has
-        nothing to speak of, so that nobody could hear that it is back (wiped, after a recovery without it).
+        """Returns whether to give it a replica now. A down node outside the control group is tried periodically,
+        because it sends nothing that would show that it is back (wiped, after a recovery without it).
         """
         if node.node == self._node or self._refusals.lasts(node.node):
             return False

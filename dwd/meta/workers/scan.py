@@ -18,7 +18,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 ROWS_A_STEP = 128
-"""A millisecond or so of the group's lane, which applies nothing meanwhile."""
+"""A millisecond or so of the group's work queue, which applies nothing meanwhile."""
 REST_SECONDS = 6 * 3600.0
 """Between rounds over all replicas; the round itself takes what the pace says, so a day is enough for both."""
 SCAN_PACE = 8.0

@@ -1,8 +1,8 @@
 """Raises the active version of the groups led here, one step at a time, once every node of the cluster knows the next.
 
-Nodes say in their row of control what they know (`node.announce`), down ones too: a node that is to come back no more
-has to be removed first. Past the versions of release 1.0 control rises only when an upgrade is finalised, and here the
-other groups follow it. That reaches a group which was founded after the finalising job had looked.
+Nodes say in their row of the control group what they know (`node.announce`), down ones too: a node that is to come back
+no more has to be removed first. Past the versions of release 1.0 control rises only when an upgrade is finalised, and
+here the other groups follow it. That reaches a group which was founded after the finalising job had looked.
 
 While no group is behind, everything it looks at is here in memory, so a look wakes no group that rests.
 """

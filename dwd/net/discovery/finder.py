@@ -1,6 +1,6 @@
 """Tells the other nodes where this one is, and finds them where they are now.
 
-While this node lacks a leader of control, or control does not say yet where it is, it goes round: every address that it
+While this node has no control group leader, or its address is not committed yet, it tries every address that it
 knows, the seeds of its settings, and whatever those who answer have heard. Nodes that all moved find each other through
 any one that did not, or through a seed. With a leader only places are asked about that contradict each other.
 """
@@ -23,12 +23,12 @@ from dwd.runtime.worker import Progress
 TELL_SECONDS = 2.0
 IDLE_SECONDS = 5.0
 LOST_SECONDS = (0.2, 0.3, 0.5, 0.8, 1.2, 2.0, 3.0, 5.0)
-"""Pauses between rounds while there is no leader; the last one for good. Whatever is learnt starts them anew."""
+"""The pauses between rounds while there is no leader. The last one repeats, and any news restarts them."""
 _log = structlog.get_logger("dwd.addresses")
 
 
 class Finder:
-    """A worker, and a round on order."""
+    """Runs rounds of discovery, as a worker or on request."""
 
     name = "node.addresses"
 
@@ -40,7 +40,7 @@ class Finder:
         seeds: Iterable[str],
         has_leader: Callable[[], bool],
     ) -> None:
-        """`has_leader`: whether this node hears of a leader of control."""
+        """`has_leader`: whether this node hears of a control group leader."""
         self._table = whereabouts
         self._gossip = telling
         self._seeds = tuple(seeds)
@@ -74,12 +74,12 @@ class Finder:
         return Progress.IDLE
 
     def moved(self) -> tuple[Hint, ...]:
-        """Nodes that are elsewhere than control says."""
+        """Returns the nodes whose address differs from the one in the control group."""
         return self._table.hints.uncommitted()
 
     async def round(self, also: Sequence[str] = ()) -> frozenset[NodeId]:
-        """Tell everybody who may be reached, at `also` too; then those whom these have heard of. The nodes that
-        answered, each under its certificate.
+        """Announces this node at all known addresses and at `also`, then at those that the replies name. Returns the
+        nodes that answered, each verified by its certificate.
         """
         hints = self._table.hints
         first = turn(places(hints, hints.nodes(), (*also, *self._seeds)), self._rounds)
@@ -89,7 +89,7 @@ class Finder:
         return found | await self._ask(turn(heard, self._rounds))
 
     async def _ask(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
-        """Each place once, side by side; who answered."""
+        """Tries each address once, concurrently, and returns the nodes that answered."""
         here = self._table
         here.hints.drop_leads()
         own = here.own
@@ -99,7 +99,7 @@ class Finder:
         return frozenset(node for node in await asyncio.gather(*visits) if node is not None)
 
     async def _visit(self, own: Hint, place: Candidate) -> NodeId | None:
-        """Who is there, if anybody of the cluster."""
+        """Returns the cluster's node at the address, if there is one."""
         here, node = self._table, place.node
         told = await self._tell(own, node, place.address)
         if told is not None and node is None and told.answered is not None:
@@ -107,7 +107,7 @@ class Finder:
             if node == here.node:
                 return None
             here.hints.suspect(node, told.answered.address)
-            told = await self._tell(own, node, place.address)  # who is there is proven only when asked for by name
+            told = await self._tell(own, node, place.address)  # only a call by name verifies the node
         if told is None:
             return None
         if told.answered is not None:

@@ -1,4 +1,4 @@
-"""What a restart must not forget: what this node told of itself, and hints that control does not confirm.
+"""What a restart must not forget: what this node told of itself, and hints that the control group does not confirm.
 
     identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
 

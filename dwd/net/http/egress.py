@@ -30,7 +30,7 @@ from dwd.base.frozen import frozen
 from dwd.net.http.tls import client_context
 
 DIAL_SECONDS = 3.0
-"""An address that stays silent so long gives way to the next one."""
+"""After this long without a response, the next address is tried."""
 HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
 """What an exchange may raise. A malformed body raises HttpProcessingError, which is no ClientError."""
 

@@ -1,4 +1,4 @@
-"""HTTP by aiohttp's low-level server, as every listener of this node wants it: the raw request target, bodies as they
+"""Configures aiohttp's low-level HTTP server for every listener of this node: the raw request target, bodies as they
 came, one handler for all requests, and a connection that is kept only when the next request can be found on it.
 
 Hazard: aiohttp would by default unpack bodies sent with Content-Encoding: gzip (auto_decompress).
@@ -34,7 +34,7 @@ _BYTES_ACKED = struct.Struct("=120xQ")
 
 @frozen
 class HttpLimits:
-    """What a connection may take. Times are seconds, sizes bytes."""
+    """The limits of one connection. Times are in seconds, and sizes in bytes."""
 
     keep_alive_seconds: float = 75.0
     linger_seconds: float = 3.0
@@ -57,7 +57,7 @@ class HttpServer(web.Server):
         *,
         cancels: bool = False,
     ) -> None:
-        """On the running event loop."""
+        """Must be called on the running event loop."""
         super().__init__(handler, handler_cancellation=cancels, loop=asyncio.get_running_loop())
         self._malformed = malformed
         self._limits = limits
@@ -86,7 +86,7 @@ class HttpServer(web.Server):
 
 
 class _Protocol(GuardedProtocol):
-    """Our handler answers everything itself but what never became a request."""
+    """Answers only input that never became a request. The handler answers everything else."""
 
     __slots__ = ("_malformed", "sender")
 
@@ -124,7 +124,7 @@ class Sender:
     """The other end of a connection."""
 
     address: str = ""
-    """Without its port."""
+    """The address without its port."""
     tls_version: str = ""
     """1.3; empty for plain HTTP."""
 
@@ -168,9 +168,8 @@ def joined_headers(request: web.BaseRequest) -> dict[str, str]:
 
 
 def can_be_kept(request: web.BaseRequest, headers: dict[str, str]) -> bool:
-    """Whether the next request can be found on the connection once this one is answered, and is worth what waiting for
-    it takes. The client is taken to go on sending its body: one that waits for `100 Continue`, or fell silent, has to
-    be told apart first.
+    """Returns whether the connection can be reused after this response, at an acceptable cost. It assumes that the
+    client keeps sending its body. The caller must first rule out one that waits for `100 Continue` or has gone silent.
     """
     if len(request.raw_path) + len("".join(headers.values())) > KEPT_HEAD_BYTES_MAX:
         return False

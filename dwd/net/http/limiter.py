@@ -195,7 +195,7 @@ class ConnectionLimiter:
 
     def leave(self, place: Permit) -> None:
         place.left = True
-        place.cut = _nothing  # it refers to the connection, which refers to its place
+        place.cut = _nothing  # it refers to the connection, which refers to its permit
         self._set_aside(place)
         self.forget_bytes(place)
         self.count -= 1

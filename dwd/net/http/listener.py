@@ -1,4 +1,4 @@
-"""A listening TCP socket whose connections go through a gate before anything is made for them.
+"""A listening TCP socket whose connections go through a limiter before anything is allocated for them.
 
 asyncio accepts whatever comes and knows a connection only after its TLS handshake; here each is counted from the
 moment it is accepted, so that silent ones take no descriptor that the store needs. Who is turned away is told so where
@@ -33,9 +33,9 @@ TLS_HANDSHAKE = b"\x16"
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 PAUSE_SECONDS = 0.2
-"""How long nothing is accepted when not even the reserve helped."""
+"""How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
-"""A listener at its limit says so once in this time."""
+"""A listener at its limit logs that once in this interval."""
 
 _open = gauge(
     "dwd.connections.open", "Connections of clients", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS
@@ -57,7 +57,7 @@ _no_descriptor = counter(
 _log = structlog.get_logger("dwd.connections")
 
 MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
-"""The protocol says how its place is cut, and leaves it when the connection is lost."""
+"""The protocol defines how its permit cuts the connection, and releases the permit when the connection is lost."""
 
 
 class Listener:
@@ -90,7 +90,7 @@ class Listener:
         self._unsaid = 0
 
     async def start(self) -> int:
-        """Listen; the port bound. Raises OSError."""
+        """Listens, and returns the bound port. Raises OSError."""
         bound = await listening_sockets(self._host, self._port, self._backlog)
         self.start_on(bound)
         return int(bound[0].getsockname()[1])
@@ -129,7 +129,7 @@ class Listener:
         self._close_sockets()
 
     async def close(self) -> None:
-        """Accept nothing more, and give up handshakes; connections that are there go on."""
+        """Stops accepting, and aborts handshakes. Established connections continue."""
         self._close_sockets()
         for unwatch in self._unwatch:
             unwatch()
@@ -190,7 +190,7 @@ class Listener:
             return
 
     def _turn_away(self, listening: socket.socket) -> bool:
-        """Accept one connection with the reserve, to close it."""
+        """Uses the reserve descriptor to accept one connection and close it."""
         try:
             accepted, address = RESERVED.spend(listening.accept)
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -237,7 +237,7 @@ class Listener:
 
 
 async def _first_byte(accepted: socket.socket) -> bytes:
-    """Returns it without taking it. Raises OSError, also when none comes in time."""
+    """Peeks at the first byte. Raises OSError, also on a timeout."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(accepted, readable.set)
     try:

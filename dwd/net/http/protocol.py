@@ -1,4 +1,4 @@
-"""aiohttp's HTTP protocol with a place at a gate: what its connection waits for and holds is counted and bounded.
+"""aiohttp's HTTP protocol with a limiter's permit: what its connection waits for and holds is counted and bounded.
 
 Hazard: aiohttp has no hook for a head that is begun; it is seen from outside, between two calls into its parser. Its
 parser limits lines and their number, not the whole; and it would take 32 requests in advance. It also keeps what a
@@ -22,7 +22,7 @@ from aiohttp.web_protocol import RequestHandler
 from dwd.net.http.limiter import TIMED_OUT, TOO_LARGE, Permit
 
 PIPELINED_MAX = 2
-"""Requests taken while another one is served; then nothing more is read."""
+"""The most requests queued while another is served. Beyond it, reading pauses."""
 
 _EMPTY = "\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 _ANSWERS = {
@@ -54,7 +54,7 @@ KEPT, CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
 
 
 class GuardedProtocol(RequestHandler):
-    """`place` is left when the connection is lost."""
+    """Releases its permit when the connection is lost."""
 
     __slots__ = ("_place", "body")
 
@@ -67,7 +67,7 @@ class GuardedProtocol(RequestHandler):
         self._msg_queue_resume_size = PIPELINED_MAX - 1
 
     def cut(self, reason: str) -> None:
-        """End a connection that waits; one that said something is told why."""
+        """Closes a waiting connection, with an error response if it has sent anything."""
         transport = self.transport
         told = self._place.held > 0 and not self._place.busy
         if told and transport is not None and not transport.is_closing():

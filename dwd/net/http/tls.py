@@ -21,12 +21,12 @@ def server_context() -> ssl.SSLContext:
 
 @lru_cache(maxsize=CONTEXTS_KEPT_MAX)
 def client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
-    """Does as `new_client_context`, once. Others have the same context, so nobody may change it."""
+    """Returns a cached result of `new_client_context`. It is shared, so callers must not change it."""
     return new_client_context(authority, system_too=system_too)
 
 
 def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
-    """Returns a context that believes `authority` (PEM); without one, the system's authorities.
+    """Returns a context that trusts `authority` (PEM); without one, the system's authorities.
 
     Reading the system's takes tens of milliseconds. Raises ssl.SSLError, ValueError.
     """

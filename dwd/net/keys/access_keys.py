@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "access keys"
-"""Keyring purpose under which secrets are sealed."""
+"""Keyring purpose under which secrets are encrypted."""
 ID_PREFIX = "DWAK"
 ID_CHARS = 20
 SECRET_CHARS = 40
@@ -35,7 +35,7 @@ def new_access_key() -> AccessKey:
 
 
 def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:
-    """The secret as control keeps it; it opens only for this key's id."""
+    """Returns the secret as the control group stores it. It decrypts only with this key's id."""
     return ring.for_purpose(PURPOSE).seal(key.secret.encode(), context=context_of(key.id))
 
 
@@ -47,5 +47,5 @@ def decrypt_secret(ring: Keyring, access_key: str, sealed: bytes) -> str:
 
 
 def context_of(access_key: str) -> bytes:
-    """What a sealed secret is bound to."""
+    """Returns the context that an encrypted secret is bound to."""
     return b"access key\0" + access_key.encode()

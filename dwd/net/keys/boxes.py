@@ -1,4 +1,4 @@
-"""The head of a sealed box, which metadata looks at without being able to open it.
+"""The header of an encrypted box, which metadata looks at without being able to open it.
 
 box: [1 format = 1][4 key version][16 salt][12 nonce][ciphertext][16 tag]      big-endian
 """
@@ -20,7 +20,7 @@ OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 
 
 def box_version(box: bytes) -> int:
-    """The version of the key a box was sealed with. Raises Corrupt."""
+    """The version of the key a box was encrypted with. Raises Corrupt."""
     if len(box) < OVERHEAD_BYTES:
         raise Corrupt("security.box_damaged", f"a sealed box of {len(box)} bytes is too short")
     version: int = HEADER.unpack_from(box)[1]

@@ -1,14 +1,14 @@
 """The keys below the cluster's: of buckets, named keys, customers' keys, data keys of objects, streams.
 
     cluster keyring > bucket key > inline bytes
-    cluster keyring > bucket key > blocks in depots, each under a key of its own
+    cluster keyring > bucket key > blocks in remote tiers, each under a key of its own
     cluster keyring > bucket key, or named key; or a customer's key, never stored
                       > data key of an object > stream key of the object, or of each of its parts
 
-    sealing: [1 format = 1][1 scheme][1 packing of inline bytes][1 length][name of the named key][box of the data key]
+    envelope: [1 format = 1][1 scheme][1 packing of inline bytes][1 length][name of the named key][box of the data key]
 
 Boxes are those of keyring.py. A data key is 32 random bytes drawn for one object or upload; its box is bound to the
-bucket and key that own it, so a copy inside the bucket wraps it anew and shares the blocks. The stream key is
+bucket and key that own it, so a copy inside the bucket rewraps it and shares the blocks. The stream key is
 HMAC-SHA256(data key, label || salt), with 16 random bytes of salt for each part and none for an object put whole.
 
 Invariants: nothing here shows a key: not in repr, not in errors. A bucket's key dies with the bucket, or once
@@ -68,7 +68,7 @@ UNSEALED = KeyEnvelope()
 
 
 def encode_key_envelope(sealing: KeyEnvelope) -> bytes:
-    """b"" for what is not sealed."""
+    """Returns b"" for unencrypted data."""
     if sealing == UNSEALED:
         return b""
     name = sealing.name.encode()
@@ -95,7 +95,7 @@ def decode_key_envelope(encoded: bytes) -> KeyEnvelope:
 
 
 class WrappingKey:
-    """A bucket's key, a named one or a customer's, opened: wraps data keys, and a bucket's seals inline bytes too."""
+    """A decrypted bucket, named or customer key. It wraps data keys; a bucket's also encrypts inline bytes."""
 
     def __init__(self, key: bytes) -> None:
         ring = Keyring({1: key}, active=1)
@@ -111,7 +111,7 @@ class WrappingKey:
         return self._wrap.open(box, context=owner)
 
     def block_cipher(self, block: bytes) -> AESGCM:
-        """What seals a block of the bucket in a depot, by the block's id: ids never come back, nor do keys."""
+        """Returns the cipher of a block in a remote tier. Block ids are never reused, so neither are keys."""
         return AESGCM(hmac.digest(self._depots, block, "sha256"))
 
 
@@ -124,7 +124,7 @@ def new_stream_salt() -> bytes:
 
 
 def stream_cipher(data_key: bytes, salt: bytes) -> AESGCM:
-    """What seals the records of an object, or of one part of it."""
+    """Returns the cipher for the records of an object, or of one of its parts."""
     return AESGCM(hmac.digest(data_key, _STREAM_LABEL + salt, "sha256"))
 
 

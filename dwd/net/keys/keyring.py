@@ -6,7 +6,7 @@ Every box (boxes.py) is AES-256-GCM under a subkey HKDF-SHA256(key, salt, purpos
 different processes and uses independent. `context` (what the bytes are and where they belong) is authenticated, not
 stored: a box moved to another row does not open.
 
-Invariants: nonces are 96 random bits, and one subkey seals at most 2^30 boxes before the salt is drawn anew, which
+Invariants: nonces are 96 random bits, and one subkey encrypts at most 2^30 boxes before the salt is redrawn, which
 keeps the chance of a repeated nonce under 2^-37 a subkey (NIST SP 800-38D, 8.3 allows 2^32 boxes). Salts are 128
 random bits, so the cluster key itself needs no bound in practice. Old versions stay in the ring to
 open old boxes until nothing names them (dwd.meta.core.control.keys).
@@ -36,7 +36,7 @@ SUBKEYS_CACHED_MAX = 1024
 VERSIONS_MAX = 1000
 DEFAULT_PURPOSE = "general"
 NODE_CONTEXT = b"cluster keyring"
-"""What a ring sealed for a node is bound to."""
+"""The context that a keyring encrypted for a node is bound to."""
 
 _RING = struct.Struct(">BIH")
 _RING_KEY = struct.Struct(f">I{KEY_BYTES}s")
@@ -58,7 +58,7 @@ class _Shared:
 
 @dataclass(slots=True, kw_only=True)
 class _Sealing:
-    """The subkey that seals at present, and how often it has."""
+    """The current encryption subkey, and how often it has been used."""
 
     keys: _Keys = field(repr=False)
     header: bytes
@@ -75,10 +75,10 @@ def _checked(keys: Mapping[int, bytes], active: int) -> _Keys:
 
 
 class Keyring:
-    """Versioned keys, the newest of which seals. Safe to share between threads; never shows a key.
+    """Versioned keys, the newest of which encrypts. Safe to share between threads; never shows a key.
 
     `for_purpose` gives a view with subkeys of its own, which follows when the ring adopts another one's keys; keep that
-    view, its caches are what makes sealing fast.
+    view, its caches are what makes encrypting fast.
     """
 
     def __init__(self, keys: Mapping[int, bytes], *, active: int, purpose: str = DEFAULT_PURPOSE) -> None:
@@ -100,7 +100,7 @@ class Keyring:
         return tuple(sorted(self._shared.keys.of_version))
 
     def for_purpose(self, purpose: str) -> Keyring:
-        """The same keys, sealing boxes that only the same purpose opens."""
+        """Returns a view of the same keys whose boxes decrypt only for the same purpose."""
         view = Keyring.__new__(Keyring)
         view._shared, view._purpose, view._opening, view._sealing = self._shared, purpose, {}, None  # noqa: SLF001
         return view
@@ -130,7 +130,7 @@ class Keyring:
             self._shared.refresh()
 
     def has_keys_of(self, other: Keyring) -> bool:
-        """Whether both hold the same keys and seal with the same one."""
+        """Whether both hold the same keys and encrypt with the same one."""
         return self._shared.keys == other._shared.keys
 
     def seal(self, plaintext: bytes | bytearray | memoryview, *, context: bytes) -> bytes:
@@ -162,7 +162,7 @@ class Keyring:
             ) from error
 
     def encode(self) -> bytes:
-        """All keys in plain bytes: only ever to be put in a box sealed for a node."""
+        """All keys in plain bytes: only ever to be put in a box encrypted for a node."""
         keys = self._shared.keys
         rows = [_RING_KEY.pack(version, key) for version, key in sorted(keys.of_version.items())]
         return _RING.pack(FORMAT, keys.active, len(rows)) + b"".join(rows)
@@ -223,7 +223,7 @@ def decode_keyring(content: bytes) -> Keyring:
 
 
 def encrypt_keyring(ring: Keyring, public_key: bytes) -> bytes:
-    """The ring in a box that only the node with the sealing key of `public_key` opens."""
+    """Returns the keyring in a box that only the node with the private key for `public_key` decrypts."""
     return encrypt_for(public_key, ring.encode(), context=NODE_CONTEXT)
 
 

@@ -1,4 +1,4 @@
-"""Keys for other S3 servers, as control keeps them."""
+"""Keys for other S3 servers, as the control group keeps them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "remote keys"
-"""Keyring purpose under which they are sealed."""
+"""Keyring purpose under which they are encrypted."""
 
 
 def encrypt_remote_keys(ring: Keyring, remote: str, *, secret_key: str, session_token: str) -> bytes:

@@ -15,7 +15,7 @@ CHANGES_CHARACTERS_MAX = 512 * 1024
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
-"""HTTP doors set this around requests that may change objects. It costs less than `serving`."""
+"""HTTP APIs set this around requests that may change objects. It costs less than `serving`."""
 
 
 @contextmanager
@@ -28,7 +28,7 @@ def serving(middleware: Middleware, request: Request) -> Iterator[None]:
 
 
 def is_serving() -> bool:
-    """Returns whether `changed` is heard. Where it is not, nobody needs to find out what was there before."""
+    """Returns whether `changed` records anything. If not, callers need not look up the previous value."""
     return _current.get(None) is not None
 
 

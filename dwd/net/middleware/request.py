@@ -29,15 +29,15 @@ class Effect(StrEnum):
     LOOK = "look"
     """It looks at the state of the cluster or at a bucket's settings, or it is not understood yet."""
     LIST = "list"
-    """It tells the names of objects."""
+    """It returns the names of objects."""
     READ = "read"
-    """It tells the content, the metadata or the tags of an object."""
+    """It returns the content, the metadata or the tags of an object."""
     WRITE = "write"
     DELETE = "delete"
     POLICY = "policy"
     """It makes or deletes a bucket or changes its rules, or it changes an object's access list, retention or hold."""
     INSPECT = "inspect"
-    """It reads something sensitive that is not an object, such as the audit trail."""
+    """It reads something sensitive that is not an object, such as the audit log."""
     ADMIN = "admin"
     """It changes the cluster."""
     SIGN_IN = "sign-in"
@@ -62,7 +62,7 @@ class Audit(IntEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Request:
-    """The door fills it in as it learns more. Checks may set `purpose`, `notes` and `canary`, and nothing else.
+    """The API fills it in as it learns more. Checks may set `purpose`, `notes` and `canary`, and nothing else.
 
     Hazard: `headers` and `query` hold secrets. A stranger chooses every text but `who`, `role` and `certificate`.
     """
@@ -74,7 +74,7 @@ class Request:
     tls_version: str = ""
     """Such as "1.3". It is empty for plain HTTP, and "1.2" for gRPC, which takes nothing older and tells no more."""
     proxied: bool = False
-    """The settings say that a proxy in front of this door does TLS."""
+    """The settings say that a proxy in front of this listener does TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """By lower-case name. gRPC gives its metadata here, and an upload form its fields."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -109,14 +109,14 @@ class Request:
     after: str = ""
     """This and `before` are the setting or the policy that the request changes."""
     purpose: str = ""
-    """A check may set it, and the trail keeps it."""
+    """A check may set it, and the audit log keeps it."""
     notes: str = ""
-    """A check may add words for the trail, such as the grant by which it let the request in."""
+    """A check may add words for the audit log, such as the grant by which it let the request in."""
     canary: bool = False
     """A check sets it for a request of the cluster's own self-tests."""
     audit: Audit = Audit.OFF
     size: int = 0
-    """The bytes of content that came or went."""
+    """The bytes of content received or sent."""
     sample: bytes = field(default=b"", repr=False)
     """The first SAMPLE_BYTES of what was written. It is never recorded."""
     code: str = ""
@@ -128,7 +128,7 @@ class Request:
     begun: bool = False
     """It is durable that this change was about to be made."""
     recorded: bool = False
-    """The trail has been told how it ended."""
+    """Its outcome has been passed to the audit log."""
 
     def fail(self, error: DwError) -> None:
         """Notes how the request ended."""

@@ -2,7 +2,7 @@
 
 Invariants: the signer decides every name (a request only proves possession of a key); operators and joiners can
 never pass for a server (no server usage, no node name); a join certificate lives for minutes.
-Source: RFC 5280. The key is kept sealed in the control group, so that losing the first node does not stop joins.
+Source: RFC 5280. The key is kept encrypted in the control group, so that losing the first node does not stop joins.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ CONTEXT = b"cluster authority key"
 
 @frozen
 class Authority:
-    """`certificate` and `key` are PEM: the whole of what must be kept."""
+    """`certificate` and `key` are PEM, and are all that must be stored."""
 
     cluster_id: ClusterId
     certificate: bytes
@@ -83,7 +83,7 @@ class Authority:
         return self._certify(key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since)
 
     def sign_operator(self, request: bytes, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> bytes:
-        """An operator's certificate in PEM."""
+        """Returns an operator's certificate in PEM."""
         key = _requested_key(request)
         return self._certify(key, PeerKind.OPERATOR, name, [], clock=clock, lasting=lasting)
 
@@ -145,7 +145,6 @@ class Authority:
 
 
 def create_authority(cluster_id: ClusterId, *, clock: Clock, days: int = AUTHORITY_DAYS) -> Authority:
-    """A new authority for a new cluster."""
     check_cluster_id(cluster_id)
     key = new_private_key()
     subject = _subject(f"dwd cluster {cluster_id}")
@@ -227,7 +226,7 @@ def _now(clock: Clock) -> datetime:
 
 
 def encrypt_authority_key(ring: Keyring, authority: Authority) -> bytes:
-    """The authority's key as control keeps it."""
+    """The authority's key as the control group keeps it."""
     return ring.for_purpose(PURPOSE).seal(authority.key, context=CONTEXT)
 
 

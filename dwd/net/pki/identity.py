@@ -3,7 +3,7 @@
     identity.json   format, cluster id, node id, node name; written last: without it there is no identity
     authority.pem   the certificates of the cluster's authorities: one, two while one takes over from another
     node.pem        the node's private key and certificate, in one file so that a renewal replaces both at once (0600)
-    sealing.key     X25519 private key, 64 hex digits; what the cluster sends this node is sealed for it (0600)
+    sealing.key     X25519 private key, 64 hex digits; what the cluster sends this node is encrypted for it (0600)
 
 Invariants: `load` answers only with an identity that can be used: complete, private, of the expected cluster, key
 and certificate belonging together, certificate naming this node, signed by an authority, valid now.
@@ -59,7 +59,7 @@ _CERTIFICATE_MARK = b"-----BEGIN CERTIFICATE-----"
 
 @frozen
 class Identity:
-    """Everything that makes this machine that node."""
+    """The ids, keys and certificates that identify this node."""
 
     node_id: NodeId
     node_name: str
@@ -161,7 +161,7 @@ def load(
 
 
 def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
-    """Without a clock dates are not looked at."""
+    """Skips the validity dates if there is no clock."""
     credential = identity.credential
     try:
         check_pair(credential.certificate, credential.key)
@@ -193,7 +193,7 @@ def certificate_life(identity: Identity) -> Life:
 
 
 def authority_lives(identity: Identity) -> dict[str, Life]:
-    """The same of every authority this node trusts, by its name."""
+    """Returns the validity period of every trusted authority, by name."""
     return {authority_name(one): life_of(one) for one in authorities_of(identity.credential.authority)}
 
 

@@ -32,7 +32,7 @@ from dwd.base.validation.rules import length
 
 NODE_DOMAIN = "node.dwd"
 NAMES_KEPT_MAX = 4_096
-"""Server names of nodes that need not be made anew for each message."""
+"""The most server names of nodes that are cached, to avoid building one for each message."""
 """The DNS name every node's certificate carries: for callers who accept any node of the cluster."""
 
 NAME = declare(

@@ -14,18 +14,18 @@ from cryptography import x509
 from dwd.base.frozen import frozen
 
 RENEW_AT = 3
-"""One part in so many of the life is left."""
+"""A certificate is renewed when 1 / RENEW_AT of its lifetime is left."""
 WARN = timedelta(days=21)
 URGENT = timedelta(days=7)
 WHOLE = timedelta(days=90)
-"""The life that both are meant for."""
+"""The lifetime that both alarm thresholds assume."""
 SLACK = timedelta(minutes=1)
 BACKDATE = timedelta(minutes=10)
 """Clocks of the cluster may be off by minutes; a new certificate must already be valid on all of them."""
 
 
 class Alarm(IntEnum):
-    """How soon a certificate ends."""
+    """How soon a certificate expires."""
 
     NONE = 0
     SOON = 1
@@ -41,7 +41,7 @@ class Life:
     ends_unix_ms: int
 
     def seconds_left(self, now_ms: int) -> float:
-        """Negative once it has ended."""
+        """Returns a negative number once it has expired."""
         return (self.ends_unix_ms - now_ms) / 1000
 
 
@@ -55,8 +55,8 @@ def life_of(certificate: x509.Certificate) -> Life:
 def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
     """Whether a node's certificate is to be renewed now, when one made now would last `lasting`.
 
-    Also when it lasts longer than it should: the setting was shortened, or it is of a time when lives were long. Not
-    when a new one would end with its authority as this one does.
+    Also when it lasts longer than it should: the setting was shortened, or it predates short lifetimes. Not
+    when a new one would expire with its authority as this one does.
     """
     left = timedelta(seconds=certificate.seconds_left(now_ms))
     reachable = min(lasting, timedelta(seconds=authority.seconds_left(now_ms)))
@@ -66,7 +66,7 @@ def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) 
 
 
 def alarm_of(life: Life, now_ms: int) -> Alarm:
-    """How loudly to speak of a certificate or authority that ends when `life` does."""
+    """Returns the alarm level for a certificate or authority with this validity period."""
     left = timedelta(seconds=life.seconds_left(now_ms))
     whole = timedelta(milliseconds=life.ends_unix_ms - life.begins_unix_ms) - BACKDATE
     scale = min(1.0, whole / WHOLE)

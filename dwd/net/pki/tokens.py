@@ -86,7 +86,7 @@ def decode_token(text: str, *, clock: Clock) -> JoinToken:
 
 
 def cluster_of_token(text: str) -> ClusterId:
-    """The cluster a token lets into, expired or not. Raises InvalidArgument: not a whole token of this version."""
+    """Returns the token's cluster, even if expired. Raises InvalidArgument unless it is whole and of this version."""
     return _parse(_payload("".join(text.split()))).cluster_id
 
 

@@ -17,11 +17,11 @@ from dwd.net.pki.credentials import certificate_pem
 from dwd.net.pki.peers import load_certificate
 
 AUTHORITIES_MAX = 8
-"""In one bundle; a rotation makes two."""
+"""The most authorities in one bundle. A rotation needs two."""
 
 
 def authorities_of(bundle: bytes) -> tuple[x509.Certificate, ...]:
-    """The authorities in a bundle (PEM). Raises Unauthenticated for what is none, is empty or holds too many."""
+    """Returns the authorities in a PEM bundle. Raises Unauthenticated if it is malformed, empty or has too many."""
     try:
         found = x509.load_pem_x509_certificates(bundle)
     except ValueError as error:
@@ -37,7 +37,6 @@ def bundle_of(certificates: Iterable[bytes]) -> bytes:
 
 
 def authority_name(certificate: bytes | x509.Certificate) -> str:
-    """How an authority is called."""
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
     return parsed.fingerprint(hashes.SHA256()).hex()[:16]
 

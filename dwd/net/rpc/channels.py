@@ -109,7 +109,7 @@ class Channels:
     @asynccontextmanager
     async def once(self, address: str, node_id: NodeId | None = None) -> AsyncIterator[grpc.aio.Channel]:
         """A connection that is closed after use, to that node at `address`, or to whichever node of the cluster is
-        there. Its host name is resolved anew.
+        there. Its host name is resolved again.
         """
         if self._closed:
             raise Unavailable("rpc.stopping", "this node is stopping")

@@ -37,7 +37,7 @@ _open = gauge("dwd.rpc.server.open_calls", "Calls being served", "{call}", neede
 class _ByName:
     """What generated code adds its services to. It has methods looked up by name, and registers none with gRPC's core.
 
-    gRPC keeps a task for each registered method, and waits for all of them anew whenever a call comes.
+    gRPC keeps a task for each registered method, and waits for all of them again whenever a call comes.
     """
 
     def __init__(self, server: grpc.aio.Server) -> None:
@@ -97,7 +97,7 @@ class RpcServer:
         register(cast("grpc.aio.Server", _ByName(self._server)))
 
     def guard_with(self, door: CallInterceptor) -> None:
-        """Before `start`: has every call pass that door."""
+        """Makes every call pass through the interceptor. Call it before `start`."""
         self._guard.door = door
 
     def add_generic(self, service: str, methods: dict[str, grpc.RpcMethodHandler[Any, Any]]) -> None:

@@ -18,7 +18,7 @@ from dwd.raft.core.types import Configuration, Member, MemberRole
 
 PLAIN, JOINT = 1, 2
 MEMBERS_MAX = 1_024
-"""Every node of a region is a member of control."""
+"""Every node of a region is a member of the control group."""
 MEMBERS_WITHOUT_RELAYS_MAX = 64
 """Releases that know no relays take a longer configuration for damaged."""
 

@@ -87,8 +87,8 @@ class Effects:
        `Node.snapshot_fetched(meta)` once the whole file is here and verified, or `Node.snapshot_abandoned()`.
        A newer `offer` replaces one that is still under way. A witness gets no `offer`, only a `snapshot` that is a
        position without a file.
-    6. `tail_confirmed`: the doubt about the log's tail that the node was started with is over; until the shell saw
-       this it must keep the doubt across restarts.
+    6. `tail_confirmed`: the unverified log tail that the node was started with is now verified; until the shell saw
+       this it must keep the tail unverified across restarts.
     7. Count `dropped`, and log now and then what they were.
 
     Steps 2-3 of later effects may be queued behind earlier ones; 4 may run beside them.

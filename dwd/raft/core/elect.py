@@ -44,7 +44,7 @@ def stagger_ticks(state: State) -> int:
 
 
 def reset_election_timer(state: State) -> None:
-    """Start waiting anew. Drawn at random so that candidates rarely meet (5.2); short while in a hurry."""
+    """Restarts the timer. It is random so that candidates rarely collide (5.2), and short during `hurry`."""
     timers, options = state.timers, state.options
     timers.election = 0
     if timers.hurry > 0:
@@ -195,7 +195,7 @@ def count_votes(state: State) -> None:
 
 
 def _is_won(state: State, half: Half) -> bool:
-    """Whether the votes win this half: by a majority free of doubt, or by all voters (`unverified_tail`)."""
+    """Returns whether a majority with verified tails, or all voters, grant this half (`unverified_tail`)."""
     granted = [vote for vote in state.votes.values() if vote.granted and vote.source in half]
     trusted = sum(1 for vote in granted if not vote.doubtful)
     return bool(half) and (trusted >= majority(len(half)) or len(granted) == len(half))

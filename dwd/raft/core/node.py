@@ -97,9 +97,9 @@ class Node:
 
     def tick(self, *, hindered: bool = False, missed: int = 0) -> None:
         """Let `options.tick_ms` pass. After a pause of this process call it once, and tell how many were `missed`: they
-        do not count for a follower's patience, but for a leader's contact with the others they do. `hindered`: this
-        node cannot write its log or its state for now (a full disk). It leads no longer than others can do without it,
-        and stands late.
+        do not count for a follower's election timeout, but for a leader's contact with the others they do. `hindered`:
+        this node cannot write its log or its state for now (a full disk). It leads no longer than others can do without
+        it, and stands late.
         """
         tick.tick(self._state, hindered=hindered, missed=missed)
         check(self._state)

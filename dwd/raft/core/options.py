@@ -16,7 +16,7 @@ class NodeOptions:
     tick_ms: int = 100
     election_ticks_min: int = 10
     election_ticks_max: int = 20
-    """A follower's patience is drawn anew from [min, max] each time; a leader without a quorum gives up after `min`."""
+    """Each election timeout is drawn from [min, max]. A leader without a quorum steps down after `min`."""
     heartbeat_ticks: int = 2
     append_entries_max: int = 256
     append_bytes_max: int = 1 * MIB

@@ -38,7 +38,7 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
 
 
 def _refused(state: State, progress: Progress, reply: AppendReply) -> None:
-    """Probe where both logs can agree. A replica in doubt about its tail refuses too and says how far it is: it is
+    """Probe where both logs can agree. A replica with an unverified tail refuses too and says how far it is: it is
     fed on from there, and asked again only at the next heartbeat once there is nothing new for it.
     """
     if progress.state is ProgressState.SNAPSHOT and reply.hint_index < state.log.base.index:

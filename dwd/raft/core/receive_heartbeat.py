@@ -12,7 +12,7 @@ from dwd.raft.core.state import State
 
 
 def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
-    """Follow the leader and answer. A replica in doubt confirms round 0, which no round waits for."""
+    """Follows the leader and replies. With an unverified tail it confirms round 0, which nothing waits for."""
     state.timers.election = 0
     state.held, state.fan_out = heartbeat.held, heartbeat.fan_out
     if state.doubt is None:

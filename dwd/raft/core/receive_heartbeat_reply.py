@@ -21,7 +21,7 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
         return
     state.feed = True
     if reply.round == 0:
-        # In doubt about its tail: an acknowledgement from before may have come after its request to forget it.
+        # Its tail is unverified: an acknowledgement from before may have come after its request to forget it.
         progress.forget()
         return
     progress.silent_ticks = 0

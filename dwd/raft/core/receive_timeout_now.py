@@ -11,7 +11,7 @@ from dwd.raft.core.state import State
 
 
 def receive_timeout_now(state: State, message: TimeoutNow) -> None:
-    """Stand at once, unless this replica cannot write or doubts its own log: then the leader gives up by itself."""
+    """Campaigns at once, unless this replica cannot write or has an unverified tail. Then the leader gives up."""
     del message
     if may_campaign(state) and not state.hindered and state.doubt is None:
         stand(state, transfer=True)

@@ -3,7 +3,7 @@
 A relay is a learner with children in that tree (`tree.py`). It feeds them by the rules of a leader (`replicate.py`,
 `snapshot.py`), in its leader's name, and gathers their reads into its own (`read.py`). It reports upwards who answers
 below it. A learner that nobody reports is fed from further up, at last by the leader, until it is reported again. So a
-relay that is dead, cut off, out of space or in doubt is gone round, and nobody has to agree on that.
+relay that is dead, cut off, out of space or unverified is bypassed, and nobody has to agree on that.
 
 Invariants:
 * a relay passes on only what is committed, so its leader has the same and could have sent each of its messages;

@@ -42,7 +42,7 @@ class UnverifiedTail:
     """The confirmation under way."""
     request_ticks: int = 0
     confirm_at: LogIndex | None = None
-    """A leader of the present term vouched: the doubt ends once its log is matched up to here."""
+    """A leader of the present term vouched: the tail is verified once its log is matched up to here."""
 
 
 @dataclass(slots=True)
@@ -63,7 +63,7 @@ class Timers:
     patience: int = 0
     heartbeat: int = 0
     hurry: int = 0
-    """While positive the leader is known to be gone: no stickiness, short patience."""
+    """While positive the leader is known to be gone: no stickiness, short election timeout."""
     gone: ReplicaId = NO_REPLICA
     """The leader that was lost last: it is not waited for."""
     quiet: int = 0

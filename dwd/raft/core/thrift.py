@@ -1,7 +1,7 @@
 """Speaking at once to the quickest majority only, because messages and syncs are what a commit and a read cost.
 
 **Appends.** A voter that the last commit did not need is spared: it gets its entries in one Append at the next tick.
-After each interval of heartbeats one Append goes to everybody, so that the quickest are found anew. The news of a
+After each interval of heartbeats one Append goes to everybody, so that the quickest are found again. The news of a
 commit rides with the next entries, or waits for the tick too. A peer that serves reads is not spared.
 
 **Reads.** A round asks the voters that were first to answer the last heartbeat to all. A round that is still open at

@@ -1,7 +1,7 @@
-"""One group's state machine and the only lane on which it is touched.
+"""One group's state machine and the only work queue on which it is touched.
 
 Entries are applied in batches: what is committed while a batch runs joins the next. Longer work on the machine
-(checkpoint, copy, install) takes its turn on the same lane, so the machine never sees two calls at once.
+(checkpoint, copy, install) takes its turn on the same work queue, so the machine never sees two calls at once.
 Where nobody waits for the results - on followers, unless a read does - a batch begins at most every GATHER_SECONDS: one
 transaction for several commits, and none that competes with the log for the processor while a leader waits for that.
 Entries that the machine expects to be costly do not gather, as the next read would have to wait for all of them.
@@ -98,7 +98,7 @@ class Applier:
         self._consider()
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Run `work` on the machine's lane, after the batch that is being applied."""
+        """Run `work` on the machine's work queue, after the batch that is being applied."""
         self._open_machines.used(self)
         return await self._lane.submit(work)
 
@@ -129,7 +129,7 @@ class Applier:
             self._lane.submit(self.machine.rest).add_done_callback(self._rested)
 
     def close(self) -> None:
-        """Apply nothing more and close the machine once its lane is free; does not wait."""
+        """Apply nothing more and close the machine once its work queue is free; does not wait."""
         self._closed = True
         self._open_machines.closed(self)
         self._queue.clear()

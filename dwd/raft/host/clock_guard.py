@@ -6,7 +6,7 @@ very next look, without asking anybody.
 
 * Off (`dwd.raft.core.clocks`): all groups of this node abstain, they neither campaign nor lead, until the clock has
   been right for a while. While less than a quorum of clocks is known nothing is blocked.
-* Jumped: the wall clock no longer agrees with its own past. Until the others have been asked anew, stamps go on from
+* Jumped: the wall clock no longer agrees with its own past. Until the others have been asked again, stamps go on from
   the time before: one stamp of a day ahead would move all later stamps of its group, and shards would refuse new
   blocks as too old for as long. Nobody to ask for a while: the new time is taken, as on the only node of a cluster.
 
@@ -105,7 +105,7 @@ class ClockGuard:
         return int(ahead + self._clock.monotonic() * 1000)
 
     def wants(self, node: NodeId) -> bool:
-        """Says whether to ask the node now: always, unless the own clock is beyond doubt and the answer recent."""
+        """Says whether to ask the node now: always, unless the local clock is trusted and the answer recent."""
         sample = self._samples.get(node)
         sure = not self.off and self._jumped_at is None and self._opinion is not None and self._opinion.right
         return not sure or sample is None or self._clock.monotonic() - sample.asked_at >= RENEW_SECONDS

@@ -297,13 +297,13 @@ class Host(HostView):
         await self._quarantines.begin(self._replica(group), reason)
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
-        """Run short `work` on the group's machine between batches, on its lane. Raises NotFound, Unavailable, and what
-        `work` raises; a Corrupt or StorageFailed stops the replica or the node as anywhere.
+        """Run short `work` on the group's machine between batches, on its work queue. Raises NotFound, Unavailable, and
+        what `work` raises; a Corrupt or StorageFailed stops the replica or the node as anywhere.
         """
         return await self._quarantines.examine(self._replica(group), work)
 
     def set_alarm(self, group: GroupId, alarm: str | None) -> None:
-        """Say in the group's status what the cluster cannot mend by itself; None: nothing any more."""
+        """Reports a fault that the cluster cannot repair by itself in the group's status. None clears it."""
         replica = self._engine.replicas.get(group)
         if replica is not None:
             replica.alarm = alarm

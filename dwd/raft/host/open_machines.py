@@ -1,7 +1,7 @@
 """Which state machines have their files open: a bounded number, the least recently used closed first.
 
 A database that nobody touches costs a page cache and file handles, a few hundred KiB a group. Closing and opening are
-work on the machine's lane like any other, so a machine that is used again meanwhile simply opens anew.
+work on the machine's queue like any other, so a machine that is used again meanwhile simply reopens.
 """
 
 from __future__ import annotations

@@ -55,8 +55,8 @@ class _Batch:
 
 
 class Persister:
-    """One a host. A failed write ends the task that made it: its owner learns of it through `tasks`. Groups that were
-    told to wait by `admits` are stirred when there is room. `refusal` is set while the log's disk is full.
+    """Each host has one. A failed write ends the task that made it: its owner learns of it through `tasks`. Groups that
+    were told to wait by `admits` are woken when it has capacity. `refusal` is set while the log's disk is full.
     """
 
     def __init__(

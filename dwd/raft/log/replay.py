@@ -1,4 +1,4 @@
-"""From a journal's batches to each group's log, and what must be doubted of it.
+"""Rebuilds each group's log from a journal's batches, and finds the logs that cannot be verified.
 
 A damage makes doubtful every group that may have had a frame in it. The opening of a later segment then says what each
 group had when that segment began: a group that still has all of it lost nothing and is cleared (by log matching the
@@ -140,7 +140,7 @@ class Replay:
                 group.held.clear()
 
     def distrust(self) -> None:
-        """Every group's end is in doubt: the whole log may be an older copy of itself."""
+        """Marks every group's tail as unverified, because the whole log may be an older copy."""
         for group in self._groups.values():
             if group.bounds.doubt is Doubt.NONE:
                 group.bounds.doubt = Doubt.TAIL
@@ -228,7 +228,7 @@ class Replay:
             name, replica = GroupId(header.group), ReplicaId(header.replica)
             known = self._groups.get(name)
             if known is None or (known.bounds.replica != replica and doubt is Doubt.CORRUPT):
-                # It was here, or began in a batch that may have been acknowledged: better known and doubted.
+                # It was here, or began in a batch that may have been acknowledged: keep it, as unverified.
                 known = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
             known.suspected(doubt)
         for header, payload in damage.sound:

@@ -97,7 +97,7 @@ class RaftLog:
         start_worker: StartWorker = start_thread,
     ) -> RaftLog:
         """Recover what `directory` holds, or begin an empty log there. `on_fatal`: a sync failed, stop the node.
-        `distrusted`: it may be an older copy, so all groups are in doubt about their tails from now on, durably.
+        `distrusted`: it may be an older copy, so all groups have unverified tails from now on, durably.
         Raises Corrupt (nothing can be made out), VersionRefused, StorageFailed.
         """
         opened = await asyncio.to_thread(open_log, files, directory, rng, options.segment_bytes, distrusted=distrusted)

@@ -1,9 +1,9 @@
 """What can be saved when quorums are gone for good, decided from what the surviving nodes say. Pure.
 
-A group is *alive* if a leader leads it, or if its voters that answer could elect one: a majority of them free of doubt
-about their logs, or all of them (`dwd.raft.core.unverified_tail`). One that is not is *lost*: the replica with the most
-up-to-date log, by (last term, last index), carries it on alone under a new replica id, and new members are added to it
-as to any other group. What that log holds is kept, whether it was ever committed or not; what it lacks is lost.
+A group is *alive* if a leader leads it, or if its voters that answer could elect one: a majority of them with
+verified log tails, or all of them (`dwd.raft.core.unverified_tail`). One that is not is *lost*: the replica with the
+most up-to-date log, by (last term, last index), carries it on alone under a new replica id, and new members are added
+to it as to any other group. What that log holds is kept, whether it was ever committed or not; what it lacks is lost.
 
 What may be lost cannot be known in full: the voters that are gone may have committed entries among themselves that no
 survivor has. If those that are gone were no majority (while joint: of neither half), nothing that was acknowledged can
@@ -95,7 +95,7 @@ class GroupPlan:
     kept: LogIndex
     """The last index of the chosen log."""
     losses_possible: bool
-    """The voters that are gone, or in doubt, could have committed entries after `kept` that nobody else has."""
+    """The voters that are gone, or unverified, could have committed entries after `kept` that nobody else has."""
 
 
 @frozen

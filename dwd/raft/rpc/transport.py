@@ -1,6 +1,6 @@
 """The real transport: gRPC streams between nodes.
 
-Two lanes to each node, "urgent" for small messages and "appends": a batch of megabytes never delays a heartbeat by
+Two streams to each node, "urgent" for small messages and "appends": a batch of megabytes never delays a heartbeat by
 more than HTTP/2 interleaving does. They open when there is something to say and stay open.
 """
 

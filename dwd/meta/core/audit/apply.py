@@ -24,9 +24,9 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
 SPAN_RECORDS = 256
-"""A span takes no further chunk once it has so many."""
+"""A span accepts no further chunk once it has this many records."""
 TRIMMED_SPANS = 16
-"""One command deletes at most so many."""
+"""The most spans that one command deletes."""
 STREAMS_MAX = 16_384
 
 

@@ -8,11 +8,11 @@ from dwd.base.ids import LogIndex, NodeId, Stamp
 from dwd.meta.core.query import StaleQuery
 
 VERSION = 17
-"""The group begins at this version, once control has it."""
+"""The group begins at this version, once the control group has it."""
 RENEWAL_VERSION = 19
-"""From this version of control on, every node follows a new key, a restart, and a new folder of segments."""
+"""From this version of the control group on, every node follows a new key, a restart, and a new folder of segments."""
 FOUNDED_KIND = "trail-group"
-"""Control has a record of this kind once the group exists. Before that, it takes neither members nor records."""
+"""The control group has such a record once the group exists. Until then it accepts no members or records."""
 
 
 @frozen

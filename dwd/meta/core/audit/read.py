@@ -28,7 +28,7 @@ SELECTED_BYTES = 2 * MIB
 """A selection ends with the record that reaches either limit."""
 RANGE_MAX = 1 << 24
 SPANS_READ_MAX = 256
-"""One selection looks among so many records, and opens so many of their spans."""
+"""The most records that one selection searches, and the most spans that it opens."""
 ROOTS_MAX = 1_000
 
 _TARGET = TEXT_FIELDS.index("target")

@@ -20,7 +20,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_version, is_control
 
 VERSION = 6
-"""The version of control from which on it has API tokens."""
+"""The first version of the control group that has API tokens."""
 TOKENS_MAX = 10_000
 SCOPES_MAX = 32
 DIGEST_BYTES = 32

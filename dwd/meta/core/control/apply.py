@@ -1,4 +1,4 @@
-"""Every command of control to the function that carries it out."""
+"""Dispatches each command of the control group to its handler."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The authorities beside the one that signs: a new one that everybody is to trust first, old ones that go last.
 
 The one that signs stands in the row of the cluster. While a new one is staged the keyring is not rotated, so its key
-stays sealed with the present version; of an old one no key is kept.
+stays encrypted with the present version; of an old one no key is kept.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ def _put(control: Control, name: str, certificate: bytes, key: bytes, state: Aut
 
 
 def _require_members(control: Control, nodes: tuple[NodeId, ...]) -> None:
-    """Who came meanwhile may know of the authority, or not: the asker looks again."""
+    """A member that joined meanwhile may not know the authority, so the caller must check again."""
     members = {row[0] for row in control.tx.rows("SELECT node FROM nodes")}
     if not members <= set(nodes):
         raise Conflict("meta.authority_changed", "nodes came meanwhile")

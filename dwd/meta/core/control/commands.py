@@ -61,7 +61,7 @@ class AddNode:
     sealing_key: bytes
     sealed_keyring: bytes
     keyring_version: int = 0
-    """The active one of the sealed ring. Refused: Busy meta.keyring_stale unless it is the present one."""
+    """The active one of the encrypted ring. Refused: Busy meta.keyring_stale unless it is the present one."""
 
 
 @frozen
@@ -120,7 +120,7 @@ class AddDevice:
 @frozen
 class SetDeviceState:
     """What a device is able to do. Refused: NotFound; Conflict meta.device_gone (LOST and RETIRED are final: a device
-    that returns is new); InvalidArgument: DRAINING is no ability but a wish (SetDeviceDraining).
+    that returns is new); InvalidArgument: DRAINING is requested separately (SetDeviceDraining).
     """
 
     device: DeviceId
@@ -367,7 +367,7 @@ class Holder(IntEnum):
 
 @frozen
 class Quota:
-    """The most that may be stored, all versions counted; 0: as much as there is room for."""
+    """The most that may be stored, counting all versions. 0 means no limit."""
 
     bytes: int = 0
     objects: int = 0
@@ -413,9 +413,9 @@ class SetNamedKeyState:
 
 @frozen
 class RotateKeyring:
-    """A new version of the cluster's keys: every node's copy of the ring at once, compare-and-swap. Boxes sealed with
-    an older version are refused from here on. Refused: Conflict meta.keyring_changed (`version` is not one more than
-    the present one, or `rings` does not name the nodes there are).
+    """A new version of the cluster's keys: every node's copy of the ring at once, compare-and-swap. Boxes encrypted
+    with an older version are refused from here on. Refused: Conflict meta.keyring_changed (`version` is not one more
+    than the present one, or `rings` does not name the nodes there are).
     """
 
     version: int
@@ -444,10 +444,10 @@ class RetireKeys:
 KeyCommand = CreateNamedKey | SetNamedKeyState | RotateKeyring | RewrapBoxes | RetireKeys
 
 
-# Commands about the cluster's certificate authorities. They need version AUTHORITIES_VERSION of control.
+# Commands about the cluster's certificate authorities. They need control group version AUTHORITIES_VERSION.
 
 AUTHORITIES_VERSION = 2
-"""The version of control that has them: a binary that does not know it must never meet these commands."""
+"""The first control group version with these commands. An older binary must never receive them."""
 
 
 @frozen
@@ -485,7 +485,7 @@ class DropAuthority:
 AuthorityCommand = StageAuthority | SwitchAuthority | DropAuthority
 
 
-# Commands about operators: who may call the admin service, and as what. All need version 4 of control.
+# Commands about operators: who may call the admin service, and as what. All need version 4 of the control group.
 
 
 @frozen
@@ -561,7 +561,7 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 
 @frozen
 class SetRemote:
-    """Know a remote, or know it anew: jobs that use it go on with the new keys. Receipt.existed. Refused: Busy (too
+    """Adds or updates a remote: jobs that use it go on with the new keys. Receipt.existed. Refused: Busy (too
     many; meta.keyring_stale), InvalidArgument.
     """
 
@@ -587,7 +587,7 @@ class RemoveRemote:
 RemoteCommand = SetRemote | RemoveRemote
 
 
-# Splits and merges as control knows them, from version 15 on. A resharding is named by its first child's group id.
+# Splits and merges in the control group, from version 15 on. A resharding is named by its first child's group id.
 
 SHARD_BUSY = "shard.busy"
 
@@ -632,7 +632,7 @@ class EndResharding:
 MapCommand = BeginResharding | NoteResharding | PublishResharding | EndResharding
 
 
-# Commands of control about jobs. Every one but CreateJob and AskJob names the lease it is sent under.
+# Commands of the control group about jobs. Every one but CreateJob and AskJob names the lease it is sent under.
 
 
 @frozen
@@ -662,8 +662,8 @@ class LeaseJob:
 
 @frozen
 class ReportJob:
-    """How far the step is; the lease begins anew. `lease_ms` 0 gives the job back. A job never returns to an earlier
-    step. Refused: Conflict job.fenced, InvalidArgument.
+    """Reports a step's progress and renews the lease. `lease_ms` 0 gives the job back. A job never returns to an
+    earlier step. Refused: Conflict job.fenced, InvalidArgument.
     """
 
     job: JobId
@@ -690,8 +690,8 @@ class FinishJob:
 
 @frozen
 class AskJob:
-    """An operator's wish. It takes the lease away: the runner notices, and nothing it still sends takes effect.
-    What is so already stays so. Refused: NotFound; Conflict job.over, job.cancelling.
+    """An operator's request. It takes the lease away: the runner notices, and nothing it still sends takes effect.
+    Repeating it changes nothing. Refused: NotFound; Conflict job.over, job.cancelling.
     """
 
     job: JobId

@@ -2,8 +2,8 @@
 
     bucket_documents   bucket, kind | document, changed
 
-Version 5 of control. Control keeps the bytes and does not read them, but for those that every row of a bucket tells
-(`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). They go with their bucket, but for its classification
+Version 5 of the control group. It keeps the bytes and does not read them, but for those that every row of a bucket
+tells (`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). They go with their bucket, but for its classification
 (`dwd.meta.core.control.protections`).
 """
 
@@ -19,7 +19,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 5
-"""The version of control from which on buckets have documents."""
+"""The first version of the control group that has bucket documents."""
 VERSIONING = "versioning"
 OBJECT_LOCK = "object-lock"
 ENABLED, SUSPENDED = b"enabled", b"suspended"
@@ -53,7 +53,7 @@ def judge_by_rules(_: Tx) -> None:
 
 
 def are_kept(reader: Reader) -> bool:
-    """Whether the active version of control has documents."""
+    """Whether the active version of the control group has documents."""
     return has_version(reader, VERSION)
 
 

@@ -60,7 +60,7 @@ _NEXT: dict[tuple[JobState, JobWish], JobState] = {
     (JobState.PAUSED, JobWish.CANCEL): JobState.CANCELLING,
     (JobState.CANCELLING, JobWish.CANCEL): JobState.CANCELLING,
 }
-"""Of a state and a wish, the state it leads to; what is missing is refused."""
+"""Maps a state and a request to the next state. Other pairs are refused."""
 
 
 def apply(control: Control, command: JobCommand, at: At) -> Receipt:

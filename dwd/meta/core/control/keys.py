@@ -1,7 +1,7 @@
-"""Named keys, and the rotation of the cluster's keyring: what in control is sealed, and with which version.
+"""Named keys, and the rotation of the cluster's keyring: which secrets are encrypted with which version.
 
 From RotateKeyring on every box that a command brings must be of the new version: so once the old boxes are wrapped
-anew none can come back, and RetireKeys, which looks again, is safe. Objects' data are below the keys of buckets and
+again none can come back, and RetireKeys, which looks again, is safe. Objects' data are below the keys of buckets and
 named keys, and are never touched.
 """
 

@@ -1,9 +1,9 @@
 """Operators: rows that say who may call the admin service, and the upgrade that makes their table.
 
-Version 4 of control. Until then every operator's certificate of the authority is an admin's, as it was. The founding
-operator's certificate is made by `dwd init`, before there is a cluster: the first run leaves its name, key and end in
-a setting, which the upgrade turns into a row. In a cluster of before that its key is not known: any certificate of
-the name passes until the first renewal says which key it is.
+Version 4 of the control group. Until then every operator's certificate of the authority is an admin's, as it was. The
+founding operator's certificate is made by `dwd init`, before there is a cluster: the first run leaves its name, key and
+end in a setting, which the upgrade turns into a row. In a cluster of before that its key is not known: any certificate
+of the name passes until the first renewal says which key it is.
 
 Invariants: there is always an admin in force whose certificate has not run out, once there was one.
 """
@@ -22,7 +22,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 4
-"""The version of control from which on it has operators."""
+"""The first version of the control group that has operators."""
 OPERATORS_MAX = 1_000
 KEY_BYTES = 32
 FOUNDER = "operator"

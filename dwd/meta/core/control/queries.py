@@ -1,4 +1,4 @@
-"""Questions to control. Every node holds control, so these are read locally, mostly through `ControlView`."""
+"""The control group's queries. Every node has a replica, so they run locally, mostly through `ControlView`."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ class BoxesAnswer:
 
 @frozen
 class ListBoxes(Query[BoxesAnswer]):
-    """What of one kind is sealed with the cluster keyring, by name after `after`."""
+    """Lists one kind of secret that the cluster keyring encrypts, by name after `after`."""
 
     kind: BoxKind
     after: str = ""

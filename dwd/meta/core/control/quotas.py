@@ -1,4 +1,4 @@
-"""How much buckets and users may store: from version 8 of control on.
+"""How much buckets and users may store: from control group version 8 on.
 
     quotas   holder, name | bytes, objects
 
@@ -16,7 +16,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version, is_control
 
 VERSION = 8
-"""The version of control from which on there are quotas."""
+"""The first version of the control group that has quotas."""
 _TABLES = {Holder.BUCKET: "buckets", Holder.USER: "users"}
 
 

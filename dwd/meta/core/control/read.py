@@ -58,7 +58,7 @@ PAGE_MAX = 1_000
 
 
 def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises VersionRefused for what is no question to control."""
+    """Raises VersionRefused for a query that is not one of the control group."""
     match query:
         case queries.GetTopology():
             return topology(reader)
@@ -206,7 +206,7 @@ _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, docu
 
 
 def _buckets(reader: Reader) -> LiteralString:
-    """The statement that the active version of control has rows for."""
+    """The statement that the active version of the control group has rows for."""
     return _KEPT_BUCKETS if documents.are_kept(reader) else _PLAIN_BUCKETS
 
 

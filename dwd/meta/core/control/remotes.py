@@ -2,7 +2,7 @@
 
     remotes   name | endpoint, region, virtual_host, authority, source, profile, access_key, sealed_keys, changed, by
 
-Version 7 of control.
+Version 7 of the control group.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 7
-"""The version of control from which on it knows remotes."""
+"""The first version of the control group that has remotes."""
 REMOTES_MAX = 100
 AUTHORITY_BYTES_MAX = 32 * 1024
 SEALED_BYTES_MAX = 8 * 1024
@@ -53,7 +53,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def are_known(reader: Reader) -> bool:
-    """Whether the active version of control knows remotes."""
+    """Whether the active version of the control group knows remotes."""
     return has_version(reader, VERSION)
 
 

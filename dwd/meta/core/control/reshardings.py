@@ -37,7 +37,7 @@ CREATE TABLE reshardings (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of control; shards have none."""
+    """Creates the control group's tables; shards have none."""
     if has_table(tx, "shard_map"):
         tx.run(_TABLE)
         tx.run("CREATE TABLE last_group (only INTEGER PRIMARY KEY CHECK (only = 1), group_id INTEGER NOT NULL) STRICT")

@@ -53,7 +53,7 @@ class Encryption(IntEnum):
     """What a bucket asks of new objects whose request says nothing of it."""
 
     OFF = 0
-    """Blocks as they are; inline bytes are sealed in any case."""
+    """Blocks as they are; inline bytes are encrypted in any case."""
     ON = 1
     """Under a data key of the object, wrapped by the bucket's."""
     NAMED_KEY = 2
@@ -119,7 +119,7 @@ class NodeRow:
     addresses: NodeAddresses
     domain: Domain
     sealing_key: bytes
-    """The node's public key to which cluster keys are sealed."""
+    """The node's public key to which cluster keys are encrypted."""
     sealed_keyring: bytes
     liveness: Liveness
     liveness_since: Stamp
@@ -189,7 +189,7 @@ class BucketRow:
     created: Stamp
     at_rest: AtRest = PLAIN
     sealed_key: bytes = field(default=b"", repr=False)
-    """The bucket's key, sealed with the cluster keyring (dwd.net.keys.data_keys)."""
+    """The bucket's key, encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
     tier: Tier = Tier.CLUSTER
     criticality: Criticality = Criticality.NORMAL
     allow_fallback: bool = False
@@ -219,7 +219,7 @@ class AccessKeyRow:
     access_key: str
     user: str
     sealed_secret: bytes = field(repr=False)
-    """Sealed with the cluster keyring by whoever created the key; context: the access key id."""
+    """Encrypted with the cluster keyring by whoever created the key; context: the access key id."""
     standing: Standing
     created: Stamp
 
@@ -232,11 +232,11 @@ class NamedKeyRow:
     standing: Standing
     created: Stamp
     sealed_key: bytes = field(repr=False)
-    """Sealed with the cluster keyring (dwd.net.keys.data_keys)."""
+    """Encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
 
 
 class BoxKind(IntEnum):
-    """What in control is sealed with the cluster keyring."""
+    """The kinds of secrets in the control group that the cluster keyring encrypts."""
 
     AUTHORITY = 0
     ACCESS_KEY = 1
@@ -405,14 +405,14 @@ class ApiTokenRow:
     created_by: str
 
 
-# Other S3 servers as control knows them, and where the keys for them come from.
+# Other S3 servers as the control group knows them, and where the keys for them come from.
 
 
 class KeySource(IntEnum):
     """Who has the keys that requests to a remote are signed with."""
 
     STORED = 0
-    """Control, sealed."""
+    """The control group stores them, encrypted."""
     ENVIRONMENT = 1
     """The environment of each node's daemon."""
     PROFILE = 2

@@ -1,4 +1,4 @@
-"""What the commands of control share: the transaction, and which parts of the view a batch changed."""
+"""What the commands of the control group share: the transaction, and which parts of the view a batch changed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BLOB_BYTES_MAX = 512 * 1024
 
 
 class Part(StrEnum):
-    """Parts of control that readers cache, each with a version of its own."""
+    """Parts of the control group that readers cache, each with a version of its own."""
 
     TOPOLOGY = "topology"
     BUCKETS = "buckets"
@@ -36,7 +36,7 @@ class Control:
         self.touched: set[Part] = set()
 
     def flush(self) -> None:
-        """Nothing is kept back: control's commands write at once."""
+        """Does nothing, because the control group's commands write at once."""
 
 
 def check_name(name: str, what: str) -> None:

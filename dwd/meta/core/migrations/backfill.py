@@ -25,7 +25,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import At, Row, StatementFailed, Tx
 
 LOOKS_A_ROW = 4
-"""So many rows are verified for the cost of one that is changed."""
+"""The number of rows that can be verified for the cost of changing one."""
 KEY_CHARACTERS_SHOWN = 200
 MEND = "mend or delete that row and finalise again, or roll the upgrade back"
 
@@ -97,7 +97,7 @@ def _judge(tx: Tx, migrations: Sequence[Migration], command: MigrateRows) -> tup
     if migration in waiting[1:]:
         raise unfinished(waiting[0])
     if applied_table.scope_of(tx) is Scope.SHARD:
-        bounds.require_trimmed(tx)  # a walk could make rows for the sibling's keys behind the trim
+        bounds.require_trimmed(tx)  # a backfill could make rows for the sibling's keys behind the trim
     return migration, walk, row
 
 

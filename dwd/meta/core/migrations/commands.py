@@ -9,7 +9,7 @@ from dwd.base.ids import LogIndex
 from dwd.meta.core.query import Query
 
 VERSION = 18
-"""From this version on groups keep a ledger, and their tables change by migrations alone."""
+"""From this version on groups keep a migration history, and their tables change by migrations alone."""
 BY_FOUNDING = "dwd init"
 """Who has applied the migrations of a cluster that never had an earlier version."""
 BATCH_ROWS_MAX = 10_000
@@ -36,7 +36,7 @@ class SetVersion:
 
     version: int
     by: str = ""
-    """Who asked for it, for the ledger."""
+    """Who requested it. The migration history records this."""
     checksum: str = ""
     """The proposer's `Versions.checksum` of the version. Nothing is compared where it is empty."""
 
@@ -53,7 +53,7 @@ class LowerVersion:
 
 @frozen
 class MigrateRows:
-    """Takes a walk one batch further. It begins anew where it last went the other way. The receipt has the `count`
+    """Takes a backfill one batch further. It starts over if the direction has changed. The receipt has the `count`
     of rows that were walked, and says whether `more` is left.
 
     Refused: Conflict UNFINISHED, FAILED, UNVERIFIED; NotFound; InvalidArgument; Busy while a shard trims.

@@ -1,4 +1,4 @@
-"""Decides which command takes a group closer to a version. The job follows it, and so does a rehearsal on a copy."""
+"""Decides which command takes a group closer to a version. The job follows it, and so does a dry run on a copy."""
 
 from __future__ import annotations
 

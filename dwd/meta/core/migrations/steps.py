@@ -55,7 +55,7 @@ def descend(tx: Tx, migrations: Sequence[Migration], version: int) -> None:
 
 
 def require_unchanged(migrations: Sequence[Migration], rows: Sequence[LedgerRow], where: str) -> None:
-    """Raises VersionRefused where a ledger has a migration that is not exactly one of these."""
+    """Raises VersionRefused where a migration history has a migration that is not exactly one of these."""
     known = {one.number: one.description.checksum for one in migrations}
     for row in rows:
         if known.get(row.number) != row.checksum:
@@ -80,7 +80,7 @@ def _backward(tx: Tx, migration: Migration) -> None:
     with _failing(tx, migration):
         for statement in migration.backward:
             tx.run(statement)  # nosemgrep: sql-from-values - declared as a literal
-    if has_table(tx, "migrations"):  # the first migration takes the ledger with it
+    if has_table(tx, "migrations"):  # the first migration takes the migration history with it
         tx.run("DELETE FROM migrations WHERE number = ?", (migration.number,))
 
 

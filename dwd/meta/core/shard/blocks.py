@@ -1,4 +1,4 @@
-"""Block rows: taken in with the object that names them, shared by copies, stored anew under another profile, handed to
+"""Block rows: taken in with the object that names them, shared by copies, re-encoded under another profile, handed to
 the collector with the last name.
 
 Invariants:
@@ -6,7 +6,7 @@ Invariants:
 * a block older than half the orphan grace cannot be named for the first time: the orphan collector may already
   have taken its fragments. Blocks leased by a list are rows already;
 * all who name a block are objects and lists of one bucket: the one beside its fragments;
-* a block stored anew has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
+* a re-encoded block has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
   they go on naming the first id, and `renamed` says which block that is now;
 * a name may also be that of a member of a bundle (`bundles.members`), which counts its own references.
 """

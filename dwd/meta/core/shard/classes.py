@@ -2,8 +2,8 @@
 
     block_classes   block | class, due
 
-Blocks of the standard class have no row. `due` 1: the class is newer than the block, which is to be stored anew. From
-version 11 on blocks are due as soon as they are there: their class may have a depot, where no upload writes itself.
+Blocks of the standard class have no row. `due` 1: the class is newer than the block, which is to be re-encoded. From
+version 11 on blocks are due at once: their class may have a remote tier, to which no upload writes directly.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 VERSION = 8
 """The version of a shard from which on it knows classes of blocks."""
 DEPOTS_VERSION = 11
-"""The version from which on blocks may lie in depots: every node knows how to read them there."""
+"""The first version that allows blocks in remote tiers, because every node can read them there."""
 CLASS_CHARACTERS_MAX = 32
 
 
@@ -66,7 +66,7 @@ def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = F
 
 
 def pass_on(tx: Tx, old: BlockId, new: BlockId) -> None:
-    """`new` takes the place of `old`. It stays due: whoever stored it anew may not have known the class yet."""
+    """Replaces `old` with `new`. It stays due, because it may have been re-encoded before its class was known."""
     tx.run("UPDATE block_classes SET block = ? WHERE block = ?", (new, old))
 
 

@@ -2,7 +2,7 @@
 
 Ids that must be unique (uploads, block lists) are chosen at random by the proposer.
 
-`bucket_epoch` is the epoch of the bucket's row in control that the proposer looked at: a shard that was told of a
+`bucket_epoch` is the bucket's epoch as the proposer read it in the control group: a shard that was told of a
 newer one refuses (Conflict meta.bucket_stale, retryable after a fresh look), a sealed one with Busy meta.bucket_sealed.
 """
 
@@ -51,7 +51,7 @@ class Precondition:
 @frozen
 class PutObject:
     """Make (bucket, key) this object; what it was before goes to the collector. Exactly one source of bytes:
-    `inline` (sealed; `size` is of the plain bytes), `blocks` (<= INLINE_BLOCKS_MAX) or `staged` (a list filled by
+    `inline` (encrypted; `size` is of the plain bytes), `blocks` (<= INLINE_BLOCKS_MAX) or `staged` (a list filled by
     StageBlocks) followed by `blocks`. Lengths must add up to `size`. Receipt.existed: there was one; .count: the name
     of the new version.
     Refused: precondition; Conflict meta.block_exists, meta.block_too_old; NotFound meta.no_such_list.
@@ -71,7 +71,7 @@ class PutObject:
     precondition: Precondition = Precondition()
     part_count: int = 0
     sealing: bytes = field(default=b"", repr=False)
-    """How the bytes are sealed, with the wrapped key: opaque here, at most SEALING_BYTES_MAX."""
+    """The key envelope, with the wrapped key. It is opaque here, and has at most SEALING_BYTES_MAX."""
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     storage_class: str = ""
@@ -153,7 +153,7 @@ class CopyInsideShard:
     checksum: str | None = None
     precondition: Precondition = Precondition()
     sealing: bytes = field(default=b"", repr=False)
-    """The source's, wrapped anew for this key."""
+    """The source's key envelope, rewrapped for this key."""
     source_sealing: bytes = field(default=b"", repr=False)
     """What the proposer saw: with another one the blocks have another key."""
     source_version: int = CURRENT
@@ -378,7 +378,7 @@ class LockVersion:
     hold: bool | None = None
     bypass: bool = False
     replaces: Lock | None = None
-    """Unless this is the present lock: Conflict meta.object_changed. It is set from REPLACES_VERSION of control on."""
+    """The expected lock, or else Conflict meta.object_changed. Set from control group version REPLACES_VERSION on."""
 
 
 @frozen
@@ -436,7 +436,7 @@ class DeleteVersions:
 class SharePart:
     """Replaces the part of that number with `size` bytes from `offset` on of an object of the same bucket.
 
-    `staged` is a random list id. Neither the source nor the upload may be sealed, and the range has at most
+    `staged` is a random list id. Neither the source nor the upload may be encrypted, and the range has at most
     BLOCKS_PER_ROW_MAX extents. Refused: NotFound objects.no_such_upload; Conflict meta.source_changed; InvalidArgument.
     """
 

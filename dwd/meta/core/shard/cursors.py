@@ -64,7 +64,7 @@ def cursor(reader: Reader, query: GetCursor) -> CursorAnswer:
 
 
 def forget(shard: Shard, bucket: str) -> None:
-    """The bucket is being deleted; should it stay after all, walks begin anew."""
+    """The bucket is being deleted; should it stay after all, walks start over."""
     if are_kept(shard.tx):
         shard.tx.run("DELETE FROM cursors WHERE bucket = ?", (bucket,))
 

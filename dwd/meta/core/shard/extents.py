@@ -7,8 +7,8 @@ The columns `blocks` of objects, versions and lists hold one of two forms, big-e
 
 Invariants:
 * each extent is one reference to its block, also where a list names a block twice;
-* offsets count plain bytes, so they stay true when a block is repaired, coded anew or sent to a depot;
-* a sealed block is named whole: its seal is bound to its place in one object.
+* offsets count plain bytes, so they stay true when a block is repaired, re-encoded or sent to a remote tier;
+* an encrypted block is named whole: its ciphertext is bound to its place in one object.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ FLOOR = "job_floor"
 
 
 def check(shard: Shard, fence: Fence) -> None:
-    """Raises Conflict job.fenced; Busy job.fences when there is no room to remember another job."""
+    """Raises Conflict job.fenced, or Busy job.fences if the table of fences is full."""
     if fence.job < floor(shard):
         raise fenced(fence, 0)
     known = shard.tx.row("SELECT epoch FROM fences WHERE job = ?", (fence.job,))
@@ -36,7 +36,7 @@ def check(shard: Shard, fence: Fence) -> None:
 
 
 def keep(shard: Shard, fence: Fence) -> None:
-    """After a `check`."""
+    """Stores the fence. Call `check` first."""
     shard.tx.run(
         "INSERT INTO fences VALUES (?1, ?2) ON CONFLICT DO UPDATE SET epoch = ?2 WHERE epoch < ?2",
         (fence.job, fence.epoch),
@@ -44,7 +44,7 @@ def keep(shard: Shard, fence: Fence) -> None:
 
 
 def hold_fence(at: At) -> Receipt:
-    """What it is for is done by the fence that it was sent with."""
+    """Does nothing itself, because the fence that is sent with the command has the effect."""
     return Receipt(index=at.index, stamp=at.stamp)
 
 

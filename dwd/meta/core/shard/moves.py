@@ -36,7 +36,7 @@ def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
 def move(
     shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False, again: bool = False
 ) -> bool:
-    """Say anew what is said of a version, and for which class its blocks are; with `shared` also those that copies
+    """Updates a version's description and the storage class of its blocks; with `shared` also those that copies
     share. A deferred move that is made `again` is not deferred once more. False: it changed meanwhile.
     """
     key = one.key.encode()

@@ -22,9 +22,9 @@ from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.tx import At
 
 INLINE_SEALING_BYTES_MAX = 1 * KIB
-"""What sealing may add to inline bytes."""
+"""The most that encryption may add to inline bytes."""
 Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
-"""With the `era` of their bucket's pact these make a draft, which Receipt.count names, and change no object."""
+"""With a strong bucket's epoch in `era`, these change no object but make a draft, which Receipt.count names."""
 
 
 def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:

@@ -32,8 +32,8 @@ EVERY_BUCKET = ""
 
 @frozen
 class ObjectAnswer:
-    """`object` None: there is none. `inline` as stored (sealed). `blocks` are the first of the wanted range, in order,
-    with `more` when the range goes on: ask GetBlocks with the row's manifest from where they end.
+    """`object` None: there is none. `inline` as stored (encrypted). `blocks` are the first of the wanted range, in
+    order, with `more` when the range goes on: ask GetBlocks with the row's manifest from where they end.
     """
 
     object: ObjectRow | None

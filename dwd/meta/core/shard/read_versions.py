@@ -76,7 +76,7 @@ class _Page:
         return len(self._versions) + len(self._prefixes) >= self._limit or self._size > PAGE_BYTES_MAX
 
     def add(self, row: Row, *, latest: bool) -> bool:
-        """False where there is no room for it."""
+        """Returns False if it does not fit."""
         if self.full():
             return False
         found = objects.version_row(row, latest=latest)

@@ -37,9 +37,9 @@ class ObjectRow:
     manifest: int
     """The id of the block lists of a large or multipart object; 0 when inline or its blocks come with the row."""
     inline_bytes: int
-    """Length of the sealed inline bytes; -1 when there are none."""
+    """Length of the encrypted inline bytes; -1 when there are none."""
     sealing: bytes = field(default=b"", repr=False)
-    """How its bytes are sealed, with the wrapped key; opaque here."""
+    """The key envelope, with the wrapped key. It is opaque here."""
     version: int = CURRENT
     """Its name: a stamp or NULL_VERSION; CURRENT where no versions were asked for."""
     marker: bool = False
@@ -125,7 +125,7 @@ class PlacedBlock:
 @frozen
 class Change:
     """One item of the change feed: (bucket, key), or a version of it, took this state at `changed`. `stamp` is when it
-    was written: what was only described anew since keeps it. A delete marker is `deleted` and has a `version`.
+    was written: a later change of metadata keeps it. A delete marker is `deleted` and has a `version`.
     """
 
     changed: LogIndex

@@ -1,4 +1,4 @@
-"""What the commands of a shard share: the transaction, the counts of a batch, the gates of buckets.
+"""What the commands of a shard share: the transaction, the counts of a batch, the epochs and seals of buckets.
 
 Counts (usage per bucket, blocks per layout, totals) are summed up in memory and written once a batch. A row whose
 counts are all zero does not exist, so the tables depend on the entries alone, not on how they were cut into batches.
@@ -30,7 +30,7 @@ HEADERS_BYTES_MAX = 16 * 1024
 ETAG_CHARACTERS_MAX = 128
 CHECKSUM_CHARACTERS_MAX = 512
 GATES_MAX = 10_000
-"""Gates kept in memory; past it the cache starts anew."""
+"""The most bucket epochs that are cached. Beyond this, the cache is cleared."""
 
 _OPEN = (0, False)
 
@@ -79,7 +79,7 @@ class Shard:
         return row[0] + counts[0], row[1] + counts[1]
 
     def use_layout(self, epoch: LayoutEpoch, blocks: int) -> None:
-        """Rows of `blocks` and `gc` that name the layout. Those of `gc` whose blocks lie in depots do not count:
+        """Rows of `blocks` and `gc` that name the layout. Those of `gc` whose blocks lie in remote tiers do not count:
         deleting them takes no layout, and their remote may never answer again.
         """
         self._layouts[epoch] = self._layouts.get(epoch, 0) + blocks
@@ -137,7 +137,7 @@ class Shard:
         return self._classes_kept
 
     def knows_depots(self) -> bool:
-        """Whether the active version knows that storage classes may have depots."""
+        """Whether the active version knows that storage classes may have remote tiers."""
         if self._depots_known is None:
             self._depots_known = classes.know_depots(self.tx)
         return self._depots_known
@@ -195,7 +195,7 @@ class Shard:
         self._regions.pop(bucket, None)
 
     def layout_fence(self) -> int:
-        """Layouts below it must not be named anew."""
+        """New blocks must not use layouts below this one."""
         if self._layout_fence is None:
             row = self.tx.row("SELECT value FROM counters WHERE name = 'layout_fence'")
             self._layout_fence = 0 if row is None else int(row[0])
@@ -213,7 +213,7 @@ class Shard:
         self._gates.pop(bucket, None)
 
     def gate(self, bucket: str) -> tuple[int, bool]:
-        """(epoch, sealed)."""
+        """Returns the bucket's epoch, and whether it is sealed for deletion."""
         known = self._gates.get(bucket)
         if known is None:
             row = self.tx.row("SELECT epoch, sealed FROM buckets WHERE bucket = ?", (bucket,))
@@ -281,7 +281,7 @@ def check_facts(*, size: int, etag: str, headers: bytes, checksum: str) -> None:
 
 
 def check_sealing(sealing: bytes, salt: bytes = b"") -> None:
-    """Bounds of what says how an object's bytes are sealed."""
+    """Checks the bounds of an object's key envelope."""
     if len(sealing) > SEALING_BYTES_MAX or len(salt) > SALT_BYTES_MAX:
         raise InvalidArgument("meta.sealing_length", "what says how bytes are sealed is too long")
 

@@ -3,7 +3,7 @@
     versions   every version of a key, newest first, delete markers among them
     objects    the latest version of each key once more, unless it is a marker: listings and plain reads look no further
     displaced  writes that lost against those of another region, in rows like those of `versions`; from version 12 on
-    drafts     writes into strong buckets that wait for their verdict, in such rows too
+    drafts     writes into strong buckets that wait for their outcome, in such rows too
 
 A bucket that never kept versions has rows in `objects` alone. The first change of a key after its bucket began to keep
 them takes over what is there as the version called "null" (`keep_current`).

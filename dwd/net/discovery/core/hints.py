@@ -1,4 +1,4 @@
-"""Which address of a node to use: the one that control committed, or a newer one that the node itself told.
+"""Which address of a node to use: the one that the control group committed, or a newer one that the node itself told.
 
 A *hint* is a node's own word, proven by its certificate: it is used at once, and the higher incarnation wins. A *lead*
 is what somebody else says of a node: it is never used, only asked at, and becomes a hint when the node answers there.
@@ -7,7 +7,7 @@ So a member that lies misleads about itself alone.
 Invariants:
 * at most one hint and LEADS_MAX leads a known node, none of unknown nodes, none of this node;
 * a node's incarnation here never falls while its hint is kept;
-* a hint that control has caught up with gives way as soon as control says something else: that is newer.
+* a hint that the control group has caught up with gives way to any later address there.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ ADDRESS_CHARS_MAX = 300
 """A host name of 253 characters, a port and brackets."""
 INCARNATION_MAX = (1 << 62) - 1
 OUTBID_MAX = 1 << 45
-"""How far above its own incarnation a node believes what others say of it: a thousand years of milliseconds, so that a
-member that lies does not use them up.
+"""The most by which a node lets gossip raise its own incarnation: a thousand years in milliseconds. So a lying member
+cannot exhaust the numbers.
 """
 
 
@@ -42,7 +42,7 @@ class Hint:
 
 
 def is_address(text: str) -> bool:
-    """Whether it reads host:port, as what a node may be called at."""
+    """Returns whether it is a host:port at which a node can be called."""
     host, _, port = text.rpartition(":")
     if (
         not host
@@ -61,11 +61,11 @@ class Hints:
         self._committed: dict[NodeId, str] = {}
         self._hints = {hint.node: hint for hint in remembered if hint.node != own}
         self._confirmed: set[NodeId] = set()
-        """Nodes whose hint is what control says, or said."""
+        """Nodes whose hint is what the control group says, or said."""
         self._leads: dict[NodeId, tuple[str, ...]] = {}
 
     def follow(self, committed: Mapping[NodeId, str]) -> None:
-        """Take over what control says, or before there is control what this node last knew: these are the nodes."""
+        """Takes the list of nodes from the control group or, until that exists, from what this node last knew."""
         self._committed = dict(committed)
         for node, hint in list(self._hints.items()):
             told = committed.get(node)
@@ -77,7 +77,7 @@ class Hints:
         self._leads = {node: leads for node, leads in self._leads.items() if node in committed}
 
     def learn(self, hint: Hint) -> bool:
-        """Take a node's own word; whether its address is another one now."""
+        """Records an address that the node announced itself, and returns whether its address changed."""
         node = hint.node
         if node == self._own or node not in self._committed:
             return False
@@ -93,13 +93,13 @@ class Hints:
         return before != hint.address
 
     def suspect(self, node: NodeId, address: str) -> None:
-        """Somebody says that `node` is at `address`: it is asked there next."""
+        """Records a third party's report that `node` is at `address`, to be tried next."""
         if node == self._own or node not in self._committed or address in self.places(node):
             return
         self._leads[node] = (address, *self._leads.get(node, ()))[:LEADS_MAX]
 
     def drop_leads(self) -> None:
-        """They were asked. What is true of them is said again."""
+        """Forgets the leads after they were tried. Correct ones will be reported again."""
         self._leads.clear()
 
     def nodes(self) -> tuple[NodeId, ...]:
@@ -112,12 +112,12 @@ class Hints:
         return self._committed.get(node) if hint is None else hint.address
 
     def places(self, node: NodeId) -> tuple[str, ...]:
-        """Everywhere the node may be, the likeliest first."""
+        """Returns all possible addresses of the node, the likeliest first."""
         found = (self.address(node), self._committed.get(node), *self._leads.get(node, ()))
         return tuple(dict.fromkeys(place for place in found if place is not None))
 
     def disputed(self) -> tuple[NodeId, ...]:
-        """Nodes that may be in more than one place."""
+        """Returns the nodes that have more than one possible address."""
         return tuple(node for node in self.nodes() if len(self.places(node)) > 1)
 
     def committed(self, node: NodeId) -> str | None:
@@ -128,13 +128,13 @@ class Hints:
         return tuple(self._hints[node] for node in sorted(self._hints))
 
     def uncommitted(self) -> tuple[Hint, ...]:
-        """The hints that control does not confirm: what a restart must not forget."""
+        """The hints that the control group does not confirm: what a restart must not forget."""
         return tuple(hint for hint in self.heard() if self._committed.get(hint.node) != hint.address)
 
 
 def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int) -> Hint:
-    """What this node tells of itself from now on. Its incarnation rises when its address changed, also when the clock
-    went back, and also when what it told before is forgotten and the clock did not.
+    """Returns the hint that this node announces from now on. A new address raises its incarnation, even if the clock
+    went back or the previous hint was lost, though not both.
     """
     if previous is not None and previous.address == address:
         return previous
@@ -143,7 +143,7 @@ def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int
 
 
 def outbid(own: Hint, heard: Hint) -> Hint:
-    """What this node tells once it heard what others believe of it: more than that, where they believe otherwise."""
+    """Returns this node's hint, with a higher incarnation if others have a conflicting one."""
     ahead = heard.incarnation - own.incarnation
     if heard.node != own.node or heard.address == own.address or not 0 <= ahead <= OUTBID_MAX:
         return own

@@ -9,7 +9,7 @@ from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import Hints
 
 ASKED_MAX = 32
-"""Places in one round; the rest follows in the next ones."""
+"""The most addresses in one round. The rest follow in later rounds."""
 
 
 @frozen
@@ -21,7 +21,7 @@ class Candidate:
 
 
 def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
-    """Returns every place where one of `nodes` may be, then the seeds that are not among them."""
+    """Returns every address where one of `nodes` may be, then the seeds that are not among them."""
     found = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
     taken = {place.address for place in found}
     found += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
@@ -29,7 +29,7 @@ def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple
 
 
 def turn(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
-    """The share of round `number`: all, where they are few, else the next ASKED_MAX in turn."""
+    """Returns the addresses for round `number`: all if they are few, or else the next ASKED_MAX."""
     if len(found) <= ASKED_MAX:
         return tuple(found)
     start = number * ASKED_MAX % len(found)

@@ -1,4 +1,4 @@
-"""Messages on a lane begin with their CRC32C: TCP's own checksum lets too many errors pass."""
+"""Messages on a bulk socket begin with their CRC32C: TCP's own checksum lets too many errors pass."""
 
 from __future__ import annotations
 

@@ -29,12 +29,12 @@ CONNECT_SECONDS = 1.5
 """A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0
-"""A stream on gRPC keeps trying for a lane. Its pause doubles each time, within these bounds."""
+"""A stream on gRPC keeps trying for a bulk socket. Its pause doubles each time, within these bounds."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
 """Given a node and its bulk port, returns the host and port to dial."""
 Retire = Callable[[], None]
-"""Tells the owner of a stream on gRPC that a new stream would get a lane."""
+"""Tells the owner of a stream on gRPC that a new stream would get a bulk socket."""
 
 _OPENED = metrics.counter(
     "dwd.rpc.bulk.streams",
@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkDialer:
-    """Opens this node's lanes. Without a `detour` it dials the host that has the peer's gRPC listener."""
+    """Opens this node's bulk sockets. Without a `detour` it dials the host that has the peer's gRPC listener."""
 
     def __init__(self, channels: Channels, mode: BulkMode = BulkMode.OFF, detour: Detour | None = None) -> None:
         self._channels, self._mode = channels, mode
@@ -56,11 +56,11 @@ class BulkDialer:
         self._tasks = Tasks("rpc.bulk.dialer", _failed)
 
     def open(self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None) -> Opened[Buffer]:
-        """Return a stream to the node: a lane that the method `lane` offers, or else a call of `otherwise`."""
+        """Returns a stream to the node: a bulk socket that the method `lane` offers, or else a call of `otherwise`."""
         return _Stream(partial(self._connect, node, lane, otherwise, retire))
 
     async def close(self) -> None:
-        """Try for no more lanes. Streams are ended by their owners."""
+        """Stops trying for bulk sockets. Streams are ended by their owners."""
         await self._tasks.close()
 
     async def _connect(
@@ -96,10 +96,10 @@ class BulkDialer:
         return await self._take_offer(node, call, ending)
 
     async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
-        """Return the lane, or None where the node answers but no lane comes about. Raises what the call ends with."""
+        """Returns the bulk socket, or None if the node answers but none is opened. Raises the call's error."""
         try:
             port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
-        except (VersionRefused, Busy, struct.error):  # it is of another release, has lanes off, or has too many
+        except (VersionRefused, Busy, struct.error):  # it is of another release, has bulk sockets off, or has too many
             return None
         try:
             async with asyncio.timeout(CONNECT_SECONDS):

@@ -1,4 +1,4 @@
-"""The serving end of bulk lanes: a gRPC method that hands out tickets, and the port where they are shown.
+"""The serving end of bulk sockets: a gRPC method that hands out tickets, and the port where they are shown.
 
 Strangers get little: the port closes every connection at once unless a ticket is out, and handshakes are bounded in
 number and time. At worst they make a stream run over gRPC.
@@ -60,7 +60,7 @@ class BulkListener:
         _ = self._tasks.spawn(self._accept(), name="accept")
 
     async def serve(self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]]) -> None:
-        """Offer the caller a lane and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
+        """Offer the caller a bulk socket and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
         with self._tickets.issue(_host_of(context)) as (ticket, shown):
             try:
                 async with asyncio.timeout(TICKET_SECONDS):
@@ -75,7 +75,7 @@ class BulkListener:
             _ = await context.read()  # the caller ends the call once it has read everything
 
     async def close(self) -> None:
-        """Accept nothing more. Lanes end with their calls."""
+        """Stops accepting. Open bulk sockets end with their calls."""
         await self._tasks.close()
         self._socket.close()
 

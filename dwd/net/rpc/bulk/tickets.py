@@ -1,4 +1,4 @@
-"""Tickets: each lets the node that asked for it open one lane, once and soon.
+"""Tickets: each lets the node that asked for it open one bulk socket, once and soon.
 
 offer      [port u16][ticket (32)], big-endian
 """

@@ -1,6 +1,6 @@
 """What an exchange needs of the wire, and of the form its messages have on it.
 
-Twins of `Carrier`: gRPC streams (`dwd.net.rpc.exchange.grpc_carriers`), a pair in memory and a faulty one
+Implementations of `Carrier`: gRPC streams (`dwd.net.rpc.exchange.grpc_carriers`), a pair in memory and a faulty one
 (`tests/fakes/carriers.py`). `tests/contract/test_carriers.py` holds what all of them keep.
 """
 

@@ -1,4 +1,4 @@
-"""One living stream to each peer: opened when it is wanted, and anew after it broke or when the peer moved."""
+"""Keeps one stream to each peer. It opens on demand, and reopens after it breaks or the peer moves."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 
 
 class Links(Generic[AskerT]):
-    """`make(node, channel)` makes an asker that calls on that channel. A node may have several, by number."""
+    """`make(node, channel)` makes a client that calls on that channel. A node may have several, by number."""
 
     def __init__(
         self, channels: Channels, lane: ChannelKind, tasks: Tasks, make: Callable[[NodeId, grpc.aio.Channel], AskerT]

@@ -140,7 +140,7 @@ class ServerStream(Generic[R, A, Message]):
         return [(number, request, size, reserve(request)) for number, request, size in self._codec.split(message)]
 
     async def _start(self) -> None:
-        """Have carried out what there is room for, until more may be read."""
+        """Starts the requests that fit the window, until more may be read."""
         core = self._core
         while True:
             calls = core.start()

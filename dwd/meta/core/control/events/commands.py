@@ -52,7 +52,7 @@ class RecordEvent:
 
 @frozen
 class EventRow:
-    """One event. Numbers rise by one in the order of control's log; `cause` is a lower number, or 0."""
+    """One event. Numbers rise by one in the order of the control group's log; `cause` is a lower number, or 0."""
 
     event: int
     unix_ms: int

@@ -1,9 +1,9 @@
-"""Says which events a command of control implies, by the rows as they are before it.
+"""Says which events a command of the control group implies, by the rows as they are before it.
 
 Invariant: a command that is refused, or that writes nothing, leaves no event. So the functions here judge nothing, and
 must not fail on a command that is malformed.
 
-Hazard: events are replicated rows. What a command implies, to the letter, changes only with a version of control.
+Hazard: events are replicated rows. Any change to a command's events needs a new control group version.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Begins the history with what the rows of control still tell of the time before it."""
+"""Seeds the event history with the earlier events that the control group's rows still show."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.meta.core.tx import Tx, has_table
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of control; shards have none."""
+    """Creates the control group's tables; shards have none."""
     if not has_table(tx, "jobs"):
         return
     table.create(tx)

@@ -1,10 +1,10 @@
-"""Keeps events: from version 15 of control on.
+"""Keeps events: from control group version 15 on.
 
     events           event | unix_ms, kind, text, about, severity, cause, asked_by, key, elapsed_ms, rows_before
     event_subjects   subject, event
 
 Invariants:
-* the order is that of control's log, and times never go back: no node's clock has a say in either;
+* the order is that of the control group's log, and times never go back: no node's clock has a say in either;
 * a cause comes before its effect;
 * `rows_before` of the oldest event counts all rows that were removed, also those of later events;
 * old events go only when a new one is written, so an idle cluster writes nothing.

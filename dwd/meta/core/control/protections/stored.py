@@ -1,10 +1,10 @@
-"""Reads and writes the classification of a name: from version 19 of control on.
+"""Reads and writes the classification of a name: from control group version 19 on.
 
     a bucket                    its document "classification"
     a bucket that was deleted   the record classes/NAME
     all buckets                 the record classes/*
 
-Hazard: replicas must write the same bytes. A field that a classification gains needs a version of control.
+Hazard: replicas must write the same bytes. A field that a classification gains needs a version of the control group.
 """
 
 from __future__ import annotations

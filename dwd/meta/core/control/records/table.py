@@ -1,4 +1,4 @@
-"""Keeps records: from version 13 of control on.
+"""Keeps records: from control group version 13 on.
 
     records   path | revision, body, sealed
 
@@ -36,7 +36,7 @@ CREATE TABLE records (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the table of control; shards have none."""
+    """Creates the control group's table; shards have none."""
     if has_table(tx, "jobs"):
         tx.run(_TABLE)
 

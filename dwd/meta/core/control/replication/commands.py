@@ -25,13 +25,13 @@ class LearnCharter:
     revision: int
     charter: bytes
     replaces: int = 0
-    """Unless 0, the command acts only while this revision is here, and may then name another federation."""
+    """Unless 0, the command applies only while this revision is here, and may then name another federation."""
 
 
 @frozen
 class VoteOnCharter:
     """Promises a ballot for what follows `revision`, or with a `proposal` accepts that. It does nothing where a higher
-    ballot was promised, or the charter is of another revision.
+    ballot was promised, or the federation config is of another revision.
     """
 
     revision: int
@@ -57,7 +57,7 @@ class GetCharter(Query[CharterRow]):
 
 
 class AccountKind(IntEnum):
-    """What an account is of."""
+    """The kind of resource that an account describes."""
 
     USER = 0
     KEY = 1
@@ -76,20 +76,20 @@ class Account:
 
 @frozen
 class MergeAccount:
-    """Merges an account, and makes the rows say the same as far as they can. Refused: InvalidArgument; Busy
+    """Merges an account, and updates the rows to match where possible. Refused: InvalidArgument; Busy
     meta.keyring_stale; Conflict federation.no_accounts.
     """
 
     account: Account
     box: bytes = field(default=b"", repr=False)
-    """Sealed with this cluster's keyring: the secret of an access key, or a fresh key for a bucket that is new here."""
+    """A secret of an access key, or a fresh key for a bucket new here, encrypted with this cluster's keyring."""
     profile: str = ""
     """For a bucket that is new here."""
 
 
 @frozen
 class ReviveBucket:
-    """Takes the deletion of a bucket back in all regions, because it holds objects here."""
+    """Undoes a bucket's deletion in all regions, because it holds objects here."""
 
     name: str
     identity: int
@@ -108,7 +108,7 @@ class MergeBuckets:
 
 @frozen
 class AccountsAnswer:
-    """Each account has a box at the same place: the sealed secret of an access key, else nothing."""
+    """Each account has a box at the same index. It holds an access key's encrypted secret, or is empty."""
 
     accounts: tuple[Account, ...]
     boxes: tuple[bytes, ...] = field(repr=False)

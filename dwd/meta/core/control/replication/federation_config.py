@@ -35,7 +35,6 @@ def learn(control: Control, command: LearnCharter) -> bool:
 
 
 def vote(control: Control, command: VoteOnCharter) -> None:
-    """Carries out VoteOnCharter."""
     check_blob(command.proposal)
     tx = control.tx
     tx.run(

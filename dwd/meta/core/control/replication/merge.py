@@ -74,7 +74,7 @@ def _check(account: Account) -> None:
 def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
     tx, births = control.tx, user.notes.values(BORN)
     if any(note.name == BORN and note not in user.notes.kept for note in old.notes.kept):
-        api_tokens.delete_tokens_of(control, user.name)  # also where the name has a new bearer by now
+        api_tokens.delete_tokens_of(control, user.name)  # even if the name has been reused
         quotas.forget(control, Holder.USER, user.name)
     if births or tx.row("SELECT 1 FROM buckets WHERE owner = ?", (user.name,)):
         standing = Standing.ENABLED if births and not user.notes.values(DISABLED) else Standing.DISABLED
@@ -106,7 +106,7 @@ def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
 
 
 def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: At) -> None:
-    """Makes the bucket if it lives and its name is free. One that has the name is never taken for it."""
+    """Creates the bucket if it is live and its name is free. Another bucket of that name is never adopted."""
     tx, owner = control.tx, bucket.notes.values(OWNER)[-1]
     if not (bucket.notes.values(LIVE) and command.box) or accounts.identity_of(tx, bucket.name):
         return

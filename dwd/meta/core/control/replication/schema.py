@@ -46,12 +46,12 @@ CREATE TABLE accounts (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of control; shards have none."""
+    """Creates the control group's tables; shards have none."""
     if has_table(tx, "users"):
         for statement in _STATEMENTS:
             tx.run(statement)
 
 
 def are_kept(reader: Reader) -> bool:
-    """Returns whether the active version of control has the tables."""
+    """Returns whether the active version of the control group has the tables."""
     return has_version(reader, VERSION)

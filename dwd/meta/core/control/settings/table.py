@@ -1,4 +1,4 @@
-"""Keeps every change of settings as a version: from version 15 of control on.
+"""Keeps every change of settings as a version: from control group version 15 on.
 
     setting_changes   version, key | before, after, changed, by, reason
 
@@ -42,7 +42,7 @@ CREATE TABLE setting_changes (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the table of control; shards have none."""
+    """Creates the control group's table; shards have none."""
     if has_table(tx, "settings"):
         tx.run(_TABLE)
 
@@ -121,7 +121,7 @@ def store_text(control: Control, key: str, text: str, at: At) -> None:
 
 
 def require_room(reader: Reader, more: int) -> None:
-    """Raises Busy unless there is room for so many more keys."""
+    """Raises Busy unless this many more keys fit."""
     if more > 0 and (reader.row("SELECT count(*) FROM settings") or (0,))[0] + more > SETTINGS_MAX:
         raise Busy("meta.settings", f"there may be {SETTINGS_MAX} settings")
 

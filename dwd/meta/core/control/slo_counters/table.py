@@ -24,7 +24,7 @@ VERSION = 16
 MINUTES_KEPT_SECONDS = 7 * 3_600
 QUARTERS_MAX = 65 * 96
 CAUSES_MAX = 2_000
-"""These three hold for each series. The smallest causes go first."""
+"""These three limits apply to each series. The smallest causes are dropped first."""
 SERIES_MAX = 64
 STREAMS_MAX = 10_000
 COUNT_MAX = 1 << 40
@@ -67,7 +67,7 @@ _TABLES = (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of control; shards have none."""
+    """Creates the control group's tables; shards have none."""
     if has_table(tx, "jobs"):
         for table in _TABLES:
             tx.run(table)
@@ -114,7 +114,7 @@ def _add(tx: Tx, cell: TallyCell) -> None:
 
 
 def _merge(tx: Tx, cell: TallyCell, width: int) -> int:
-    """Adds the cell to the row of this width. Returns how much more is bad now."""
+    """Adds the cell to the row of this width. Returns the increase of the bad count."""
     start = cell.start // width * width
     key = (cell.series, width, start, int(cell.excluded))
     old = tx.row(
@@ -143,7 +143,7 @@ def _joined(stored: bytes, more: int) -> tuple[bytes, int]:
 
 
 def _blame(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
-    """A cause gets no more than is newly bad, because another node may have told of the same seconds."""
+    """Caps each cause at the increase of the bad count, because another node may have reported the same seconds."""
     start = cell.start // QUARTER * QUARTER
     tx.run_many(
         "INSERT INTO tally_causes VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET bad = bad + excluded.bad",

@@ -50,9 +50,9 @@ HistoryCommand = SetHold | TrimHistory | ReleaseHold
 
 @frozen
 class VersionImage:
-    """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks tells.
+    """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks returns.
 
-    In a history, `stamp` is that of the command which left it so, and `content` is None where that removed it.
+    In a changelog, `stamp` is that of the command which left it so, and `content` is None where that removed it.
     """
 
     bucket: str
@@ -61,7 +61,7 @@ class VersionImage:
     stamp: Stamp
     content: Content | None = None
     versioned: bool = False
-    """It stands in the table `versions`."""
+    """It is in the table `versions`."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     manifest: int = 0

@@ -55,7 +55,7 @@ FROM holds ORDER BY hold
 
 
 def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
-    """Raises as the queries say, and Unavailable for a page while the shard's active version has no history."""
+    """Raises as the queries say, and Unavailable for a page while the shard's active version has no changelog."""
     match query:
         case GetHolds():
             return _holds(reader)

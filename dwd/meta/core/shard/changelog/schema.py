@@ -6,7 +6,7 @@ from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 13
 INHERITED_VERSION = 19
-"""From this version on, the children of a split or a merge go on with the holds and the history of their parents."""
+"""From this version on, the children of a split or a merge go on with the holds and the changelog of their parents."""
 _CONTENT = "size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest"
 IMAGE = f"versioned, modified, marker, lock_mode, lock_until, held, {_CONTENT}"
 """The columns of `history` that describe a version. The next three select the same from the other tables."""
@@ -57,7 +57,7 @@ CREATE TABLE history (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none."""
+    """Creates a shard's tables. The control group has none."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)

@@ -29,7 +29,7 @@ class ObjectFact(IntEnum):
     TAGS = 12
     CHECKSUM = 13
     SEALING = 14
-    """The first two bytes of the row's sealing, in hex and in brackets."""
+    """The first two bytes of the row's key envelope, in hex and in brackets."""
     HEADERS = 15
     """The headers in their stored form."""
 
@@ -58,5 +58,5 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     below: int = 0
     """Unless it is 0, the versions of the key `first` begin below this stamp."""
     secret: bytes = b""
-    """Objects whose sealing begins with these two bytes tell no content type, metadata or checksum."""
+    """Objects whose key envelope begins with these two bytes tell no content type, metadata or checksum."""
     limit: int = ROWS_MAX

@@ -12,7 +12,7 @@ PAGE_MAX = 1_000
 
 @frozen
 class SetSubscription:
-    """Gives the shard the notification rules of a bucket, unless it has those of a later `revision` of control."""
+    """Stores a bucket's notification rules, unless the shard has those of a later control group `revision`."""
 
     bucket: str
     revision: int

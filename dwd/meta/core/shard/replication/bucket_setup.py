@@ -77,12 +77,11 @@ def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
 
 
 def first_register(shard: Shard, bucket: str, stamp: int) -> Register:
-    """Returns the register of a version that was written at `stamp`, before its bucket was shared."""
+    """Returns the register of a version that was written at `stamp`, before its bucket was replicated."""
     return Register(dot=dot_at(stamp, shard.region_for(bucket)))
 
 
 def adopt_versions(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
-    """Carries out AdoptVersions."""
     tx, bucket = shard.tx, command.bucket
     walk = tx.row("SELECT walk_key, walk_stamp FROM shares WHERE bucket = ? AND walk_key IS NOT NULL", (bucket,))
     rows = [] if walk is None else list(tx.rows(_WALK, (bucket, *walk, STEP_ROWS)))
@@ -97,7 +96,6 @@ def adopt_versions(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
 
 
 def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
-    """Carries out ForgetBucket."""
     tx, bucket = shard.tx, command.bucket
     tx.run("UPDATE shares SET own = 0 WHERE bucket = ? AND created = ?", (bucket, command.created))
     if not tx.changed():

@@ -15,7 +15,7 @@ from dwd.meta.core.shard.rows import ObjectRow, Room
 
 RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
-"""A shard remembers so many decisions of each bucket."""
+"""The most decisions that a shard remembers for each bucket."""
 LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
 """From this version on, a region keeps each side of a conflict until it has what a decision made of that side."""
@@ -115,13 +115,13 @@ class CloseConflict:
     keep: Keep
     who: str
     automatic: bool = False
-    """A strategy decided. What replaces the current side is then a ruling (`dwd.base.crdt.resolutions`)."""
+    """A strategy decided, so a resolution write replaces the current side (`dwd.base.crdt.resolutions`)."""
     suffix: str = ""
     """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
     merged: MergedObject | None = None
     inline: bytes | None = field(default=None, repr=False)
     sealing: bytes = field(default=b"", repr=False)
-    """With Keep.BOTH and Keep.MERGED, this and `inline` are sealed for the key that is written."""
+    """With Keep.BOTH and Keep.MERGED, this and `inline` are encrypted for the key that is written."""
     lock: Lock = UNLOCKED
     room: Room | None = None
 

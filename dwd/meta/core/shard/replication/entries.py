@@ -1,6 +1,6 @@
-"""Entries: one register for each version of a shared bucket, in the order of their changes.
+"""Entries: one register for each version of a replicated bucket, in the order of their changes.
 
-    history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], and in a ruling [winner, seen, origin]
+    history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], a resolution adds [winner, seen, origin]
               A closed conflict record may add its replacement, [suffix, dot]. Release 1.1 ignores that.
 
 Invariants: every change takes the next position of the bucket's feed; a leaf is the sum of its entries.
@@ -89,7 +89,7 @@ def put(
 
 
 def uncount(tx: Tx, bucket: str, entry: SharedEntry) -> None:
-    """Takes an entry that goes out of the sum of its leaf."""
+    """Subtracts a removed entry from the sum of its leaf."""
     key = entry.slot.key.encode()
     digest = merkle.digest_of(key, entry.slot.name, entry.register, entry.etag)
     add_to_leaf(tx, bucket, merkle.leaf_of(key), -digest, -int(not entry.register.deleted))

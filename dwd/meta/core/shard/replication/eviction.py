@@ -19,7 +19,6 @@ _VERSIONED = "SELECT 1 FROM versions WHERE bucket = ? AND key = ?"
 
 
 def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
-    """Carries out DropCopies."""
     tx, bucket, dropped = shard.tx, command.bucket, 0
     for copy in command.copies:
         shard.require_own(bucket, copy.slot.key.encode())

@@ -24,7 +24,6 @@ _IS_OWED = "EXISTS (SELECT 1 FROM debts WHERE bucket = ?1 AND key = entries.key 
 
 
 def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
-    """Carries out AdvanceFeed."""
     bucket, region = command.bucket, command.region
     if _cursor(tx, bucket, region) != command.after:
         raise Conflict("geo.cursor_moved", "another sender has moved the cursor meanwhile")

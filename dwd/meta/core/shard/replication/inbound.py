@@ -31,7 +31,6 @@ def content_needed() -> Busy:
 
 
 def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
-    """Carries out StageRemote."""
     key, slot = command.key.encode(), Slot(key=command.key, name=command.slot)
     shard.admit_copy(command.bucket, key, command.bucket_epoch)
     if not 0 <= command.part < PARTS_MAX:

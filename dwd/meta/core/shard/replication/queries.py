@@ -22,7 +22,7 @@ class SharesAnswer:
 
 @frozen
 class ListShares(ShardQuery[SharesAnswer]):
-    """Asks for a page of shared buckets by name, or for `bucket` alone."""
+    """Asks for a page of replicated buckets by name, or for `bucket` alone."""
 
     after: str = ""
     bucket: str = ""
@@ -94,7 +94,7 @@ class FindRelatives(ShardQuery[EntriesAnswer]):
 @frozen
 class KeyStateAnswer:
     ready: bool
-    """The shard shares the bucket under that identity, and each of its versions has an entry."""
+    """The shard replicates the bucket under that identity, and each of its versions has an entry."""
     floor: int = 0
     entries: tuple[SharedEntry, ...] = ()
     next_floor: int = 0

@@ -60,7 +60,7 @@ SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM (
 
 
 def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises Unavailable while the shard's active version has no tables for shared buckets."""
+    """Raises Unavailable while the shard's active version has no tables for replicated buckets."""
     if not schema.are_kept(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, SurveyQuery):

@@ -119,7 +119,7 @@ class Share:
     """0 while the bucket is being forgotten."""
     head: Stamp
     adopting: bool
-    """Some objects from before it was shared have no entries yet."""
+    """Some objects from before it was replicated have no entries yet."""
     collectable: Stamp
     """The position of the oldest tombstone that every region has acknowledged; 0 where there is none."""
     feeds: tuple[Feed, ...]

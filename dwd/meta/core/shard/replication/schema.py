@@ -100,7 +100,7 @@ CREATE TABLE debts (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none."""
+    """Creates a shard's tables. The control group has none."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)

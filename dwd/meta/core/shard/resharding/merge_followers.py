@@ -1,4 +1,4 @@
-"""Carries the positions of other regions, webhooks and the charter from two shards into their child.
+"""Carries the positions of other regions, webhooks and the federation config from two shards into their child.
 
 Each goes on from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
 The left parent is `main`, the right one `other`; the rows of objects and entries are not joined yet.
@@ -52,7 +52,7 @@ def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
     regions = "SELECT region FROM main.feeds WHERE bucket = ?1 UNION SELECT region FROM other.feeds WHERE bucket = ?1"
     for (region,) in list(tx.rows(regions, (bucket,))):
         _feed(tx, bucket, region, {side: row[3] for side, row in shares.items()})
-    identity = identities[0] if len(set(identities)) == 1 else 0  # the sender then offers the bucket anew
+    identity = identities[0] if len(set(identities)) == 1 else 0  # the sender then offers the bucket again
     tx.run(
         "INSERT OR REPLACE INTO main.shares VALUES (?, ?, ?, ?, ?, ?, ?, 0)",
         (bucket, created, identity, min(owns), max(heads), max(horizons), None if everywhere and all(adopted) else b""),
@@ -73,7 +73,7 @@ def _feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
 
 
 def _charter(tx: Tx, right: Bounds) -> None:
-    """The later revision says which pacts there are. The shard of a bucket's first key has the marks of its pact."""
+    """Takes the strong-bucket configs of the later revision, and their marks from each bucket's first shard."""
     revisions = _rows(tx, "revision FROM {}.write_gate")
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
     for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
@@ -87,7 +87,7 @@ def _charter(tx: Tx, right: Bounds) -> None:
 
 
 def _cursors(tx: Tx, at: At) -> None:
-    """Walks over a bucket begin anew. Those who follow the change feed go on."""
+    """Walks over a bucket start over. Those who follow the change feed go on."""
     tx.run("DELETE FROM main.cursors WHERE bucket != ?", (cursors.NO_BUCKET,))
     last = {side: (tx.row(_LAST_CHANGE.format(side)) or (0,))[0] for side in _SIDES}
     names = "SELECT name FROM main.cursors UNION SELECT name FROM other.cursors WHERE bucket = ?"

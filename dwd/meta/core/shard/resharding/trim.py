@@ -1,7 +1,7 @@
 """TrimShard: a child of a split takes its sibling's rows away, a few with each command.
 
 The sibling still has the objects that go here. So every own block that they name gets a claim before they let go of it,
-and nothing is collected by a trim. Objects, bytes and uploads were counted anew at the split, and stay as they are.
+and nothing is collected by a trim. Objects, bytes and uploads were counted again at the split, and stay as they are.
 
 Invariant: no other command makes a row outside the bounds in a table whose stage is done.
 """

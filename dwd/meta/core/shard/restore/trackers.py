@@ -21,7 +21,7 @@ _KEY = "job, bucket, key, name"
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none."""
+    """Creates a shard's tables. The control group has none."""
     if has_table(tx, "objects"):
         tx.run(
             "CREATE TABLE vigils (job INTEGER PRIMARY KEY, bucket TEXT NOT NULL, prefix BLOB NOT NULL,"

@@ -54,7 +54,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
 def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
     """Returns the command as it is to be carried out.
 
-    Raises for what would change an object of a strong bucket without a vote, and for a draft without its pact.
+    Raises for what would change an object of a strong bucket without a vote, and for a draft without its strong config.
     """
     if isinstance(command, Draftable):
         if command.era != bucket_configs.era_of(shard, command.bucket):
@@ -78,7 +78,7 @@ def _sweep(shard: Shard, at: At) -> None:
     statement = (
         "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? ORDER BY key, stamp DESC LIMIT ?"
     )
-    # Where another pact has followed, drafts are left to its verdicts.
+    # If another strong-bucket config has followed, its votes decide the drafts.
     left = (
         []
         if bucket_configs.era_of(shard, bucket)

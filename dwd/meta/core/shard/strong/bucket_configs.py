@@ -43,7 +43,6 @@ def era_of(shard: Shard, bucket: str) -> int:
 
 
 def mark(tx: Tx, command: MarkPact, at: At) -> None:
-    """Carries out MarkPact."""
     require(tx, command.bucket, command.era)
     column = identifier(command.mark.name.lower())
     tx.run(f"UPDATE pacts SET {column} = ? WHERE era = ?", (at.index, command.era))

@@ -1,5 +1,5 @@
 """Commands and queries about strong buckets. Those that name an `era` are refused with Unavailable
-geo.strong_changing unless the shard has that pact.
+geo.strong_changing unless the shard has that strong-bucket config.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class CastVote:
     """Promises the ballot, or accepts `decree` under it. Receipt.existed: it did; .count: the highest promise.
 
     `draft` is the one that the proposer wants judged. Refused: Unavailable geo.clock_ahead where that is from the
-    future, geo.strong_changing where the pact is closing.
+    future, geo.strong_changing where the strong-bucket config is closing.
     """
 
     bucket: str
@@ -85,7 +85,7 @@ class MarkPact:
 
 @frozen
 class SweepPacts:
-    """Takes away some of the rows that pacts have left behind."""
+    """Takes away some of the rows that strong-bucket configs have left behind."""
 
 
 @frozen
@@ -189,7 +189,7 @@ class SiftNews(ShardQuery[NewsPage]):
 
 @frozen
 class PactChores:
-    """Some old drafts of each pact, and whether SweepPacts has work."""
+    """Some old drafts of each strong-bucket config, and whether SweepPacts has work."""
 
     drafts: tuple[OldDraft, ...]
     sweep: bool

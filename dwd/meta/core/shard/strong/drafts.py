@@ -1,9 +1,9 @@
-"""Drafts: writes into a strong bucket that wait for their verdict, with their bytes.
+"""Drafts: writes into a strong bucket that wait for the outcome of their vote, with their bytes.
 
 Invariants:
 * a draft has no entry, so no feed carries it, and no client can name it;
 * only `show` makes an object of it, and only for a decree that was chosen;
-* a draft that was put to the vote goes only once a chosen decree is done with it, or its pact has ended.
+* a draft that was put to the vote goes only once a chosen decree is done with it, or its strong config has ended.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
 
 
 def as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
-    """Returns what a courier needs to carry the draft like a version."""
+    """Returns what the replicator needs to send the draft like a version."""
     found, dot = slots.find(reader, bucket, slot), draft_dot(slot.name)
     if found is None:
         return None
@@ -99,7 +99,7 @@ def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifie
             return False
         new = _copy_of(shard, found.content)
         coming = (Content(size=new.size, etag=new.etag, modified=decree.dot), new)
-    # Versioning that was turned on while the pact began has the feed keep the null version among the others.
+    # If versioning was enabled while the bucket became strong, the feed keeps the null version among the others.
     kept = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
     versioning = Versioning.SUSPENDED if kept else Versioning.OFF
     slots.refill(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)

@@ -16,7 +16,7 @@ from dwd.meta.core.shard.strong.rows import Decree, KeyNews, NamedVote, OldDraft
 from dwd.meta.core.tx import Reader
 
 OLD_DRAFTS_MAX = 8
-"""Of one pact in one answer."""
+"""The most drafts of one strong bucket in one answer."""
 _NEWS = "SELECT key, ballot FROM news WHERE era = ? AND region = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _VOTED = "SELECT key FROM votes WHERE era = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _UNUSED = """
@@ -28,7 +28,7 @@ _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? 
 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
-    """Raises Unavailable where the shard has no tables for pacts, or not the pact that is named."""
+    """Raises Unavailable if the shard has no tables for strong buckets, or lacks the named config."""
     if not schema.are_kept(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, commands.GetPactChores):

@@ -42,11 +42,11 @@ class Decree:
     etag: str | None = None
     """None: there is no object."""
     draft: Stamp = NO_DOT
-    """The draft that made it so. NO_DOT: the key is as it was before the pact."""
+    """The draft that made it so. NO_DOT: the key is as it was before the bucket became strong."""
     verdicts: tuple[DraftVerdict, ...] = ()
     """The last VERDICTS_MAX, oldest first."""
     floor: Stamp = NO_DOT
-    """The highest draft whose verdict is forgotten. No draft up to it is judged any more."""
+    """The highest draft whose outcome is forgotten. No draft up to it is judged any more."""
 
     def fate_of(self, draft: int) -> Fate | None:
         """Returns the draft's fate while that is remembered."""
@@ -81,7 +81,7 @@ class KeyNews:
 
 @frozen
 class OldDraft:
-    """A draft that has waited long for its verdict."""
+    """A draft that has waited long for its outcome."""
 
     bucket: str
     key: str
@@ -97,7 +97,7 @@ class NamedVote:
 
 
 class PactMark(IntEnum):
-    """What the nodes of one region tell each other about a pact, through the first shard of its bucket."""
+    """What one region's nodes tell each other about a strong bucket's config, through its first shard."""
 
     DOUBTED = 0
     """A node has started, and does not know whether the region has kept its votes."""
@@ -106,7 +106,7 @@ class PactMark(IntEnum):
     RECOUNT = 2
     """Another voter may have forgotten the answers that proposers here are counting."""
     FOUNDED = 3
-    """This holder has the objects from before the pact."""
+    """This holder has the objects from before the bucket became strong."""
 
 
 @frozen
