@@ -168,7 +168,7 @@ async def until_uncontended(
     attempt: Callable[[], Awaitable[V]],
     *,
     conflict: str = "meta.record_changed",
-    busy: str = "meta.record_contended",
+    busy: Busy | None = None,
 ) -> V:
     """Repeats a read and its conditional write while other writers come between. Raises Busy in the end."""
     for _ in range(UPDATE_ATTEMPTS):
@@ -177,7 +177,7 @@ async def until_uncontended(
         except Conflict as error:
             if error.code != conflict:
                 raise
-    raise Busy(busy, f"others keep changing {path}", hint="try again")
+    raise busy or Busy("meta.record_contended", f"others keep changing {path}", hint="try again")
 
 
 def numbered(number: int) -> str:

@@ -64,5 +64,5 @@ FEATURE = Feature(
         ALERT_RULES.add("dwd.features.audit.alerts:SECTIONS"),
     ),
     audited_fields="address credential format index networks outcome place request_id target_prefix",
-    declared_fields=("dwd.features.audit.retention.anchors.registry:_NAME",),
+    declared_fields=("dwd.features.audit.retention.settings:ANCHOR_NAME",),
 )

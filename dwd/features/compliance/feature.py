@@ -117,5 +117,5 @@ FEATURE = Feature(
     ),
     audited_fields="framework note person purpose severity",
     audited_arguments="class",
-    declared_fields=("dwd.features.compliance.enforcement.grant_store:PERSON",),
+    declared_fields=("dwd.features.compliance.settings:PERSON",),
 )

@@ -15,7 +15,7 @@ from dwd.api.admin.settings.names import key_words, text_words
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
@@ -126,8 +126,8 @@ async def apply_plan(
         plan = await make_plan(context, planner, expected=expected)
         return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
 
-    what = "the settings; nothing was changed"
-    return await until_uncontended(what, attempt, conflict="meta.settings_changed", busy="settings.contended")
+    busy = Busy("settings.contended", "others keep changing the settings; nothing was changed", hint="try again")
+    return await until_uncontended("the settings", attempt, conflict="meta.settings_changed", busy=busy)
 
 
 async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) -> int:

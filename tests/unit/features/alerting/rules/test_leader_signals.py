@@ -50,13 +50,13 @@ async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> 
 
 async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     watch, answer = StateWatch(context, waiting_jobs=()), pb.RaftStatusReply()
-    monkeypatch.setattr(raft_status, "_ask", AsyncMock(return_value=answer))
+    monkeypatch.setattr(raft_status, "_ask", AsyncMock(return_value={NodeId(1): answer}))
     shards = [one.group for one in context.meta.view.topology().shard_map.ranges]
     assert await reported(watch, gauges.LEADERLESS) == 0
     await context.meta.control(add_node(2), deadline=soon())
     await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
     with monkeypatch.context() as silent:
-        silent.setattr(raft_status, "_ask", AsyncMock(return_value=None))
+        silent.setattr(raft_status, "_ask", AsyncMock(return_value={}))
         assert await reported(watch, gauges.LEADERLESS) == 0
     assert await reported(watch, gauges.LEADERLESS) == len(shards) > 0
     assert await reported(watch, gauges.UNCOUNTED) == len(shards)
@@ -71,7 +71,7 @@ async def test_dead_shards_are_counted_when_a_node_stays_silent(context: Any, mo
     await context.meta.control(add_node(2), deadline=soon())
     await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
     context.clock = MagicMock(wraps=CLOCK)
-    held = pb.RaftStatusReply(replicas=shards)
-    for seconds, answer, dead in ((100, None, 0), (159, None, 0), (160, None, len(shards)), (165, held, 0)):
+    held = {NodeId(1): pb.RaftStatusReply(replicas=shards)}
+    for seconds, answer, dead in ((100, {}, 0), (159, {}, 0), (160, {}, len(shards)), (165, held, 0)):
         context.clock.monotonic.return_value, ask.return_value = seconds, answer
         assert await reported(watch, gauges.LEADERLESS) == dead
