@@ -185,8 +185,8 @@ class DomainFailover:
         going = frozenset(details.nodes)
         rows = (row for row in self._survey.meta.view.topology().nodes if row.node in going)
         up = {row.node: row.name for row in rows if row.liveness is Liveness.UP}
-        requests = await fan_out(up, self._parts.traffic.requests_left, at_once=ASKED_AT_ONCE)
-        return sorted(name for node, name in up.items() if requests.get(node) != 0)
+        active = await fan_out(up, self._parts.traffic.requests_left, at_once=ASKED_AT_ONCE)
+        return sorted(name for node, name in up.items() if active.get(node) != 0)
 
     async def _preflight(self, details: Details) -> Preflight:
         picture = await self._parts.assessor.picture()
