@@ -8,16 +8,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 
 from dwctl.session import STATUS_SECONDS, Client, cluster_status
 from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration, plain_duration
 from dwd.base.units import format_duration
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Seen:
     """Whether a condition holds, and what was found, in a few words."""
 

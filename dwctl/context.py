@@ -11,17 +11,18 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from dwctl.files import write_whole
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.user_files import read_text
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeEntry:
     """One element of `nodes` in cluster.json."""
 
@@ -33,7 +34,7 @@ class NodeEntry:
     data_dir: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ClusterContext:
     """A cluster.json, read."""
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import time
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,6 +18,7 @@ from dwctl.context import ClusterContext
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ CLOCK = "if the time shown is wrong, set this machine's clock"
 _IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Credentials:
     """Client credentials in PEM. The key never appears in a repr. The role is not here: the cluster stores it."""
 

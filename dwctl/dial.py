@@ -11,13 +11,13 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from queue import Empty, SimpleQueue
 from typing import Any
 
 import grpc
 
+from dwd.base.frozen import frozen
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 
 NEXT_SECONDS = 0.25
@@ -29,7 +29,7 @@ REFUSED_SECONDS = 1.0
 _SILENT = {grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Answering:
     """A node that answers. `epoch`: of quorum recovery, 0 where it knows of none, -1 where it would not tell.
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -22,6 +21,7 @@ from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, 
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.views.job_display import Seen, Show, display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
@@ -44,7 +44,7 @@ OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
 """A job fails with these codes when another operator came first."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class JobOptions:
     """How a job is started and followed."""
 

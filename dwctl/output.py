@@ -12,8 +12,9 @@ import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TextIO
+
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -31,7 +32,7 @@ DOCUMENTS = frozenset({Form.JSON, Form.YAML})
 """In these forms an error is a document too: one line of JSON, which is YAML as well."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Output:
     """How this invocation prints. `as_json` means that a script reads, in whichever form the command line chose."""
 

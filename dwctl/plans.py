@@ -6,12 +6,12 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
 
@@ -27,7 +27,7 @@ JOBS_NAMED_MAX = 5
 _HASH = re.compile(r"[0-9a-f]{8,64}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Agreed:
     """A plan that somebody agreed to. `lines` is None where only its hash, or the beginning of that, is known."""
 

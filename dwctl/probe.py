@@ -14,12 +14,12 @@ import threading
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import IntEnum
 
 from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailable
+from dwd.base.frozen import frozen
 
 ADDRESSES_MAX = 8
 """Probed side by side; more would not tell more."""
@@ -41,7 +41,7 @@ class Trouble(IntEnum):
     NO_ANSWER = 4
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ProbeResult:
     """The result of probing one address. `told` completes a sentence that begins with the address."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from dwctl.terminal import columns_of, folded
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from rich.text import Text
@@ -96,7 +96,7 @@ COLOURS = {
 """What a state looks like; the word itself always stands there too."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Column:
     """`rank` 0 always stays; where the terminal is narrow the highest ranks are left out first."""
 
@@ -109,7 +109,7 @@ class Column:
     """A last column wants this much before ranked ones may stay beside it."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Table:
     """`columns` given as plain strings always stay. The cells of `rows` are exact: a key may hold a line break."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from typing import Any
 
 from dwctl.cmdline.tree import below, is_verb
+from dwd.base.frozen import frozen
 
 COMMON = ("--context", "--json", "--output", "--quiet")
 """The options that nearly every verb has. Pages show them apart from the verb's own."""
@@ -16,7 +16,7 @@ Rows = tuple[tuple[str, str], ...]
 """Terms with their explanations."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Page:
     """The facts about one noun or verb."""
 

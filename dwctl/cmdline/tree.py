@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from copy import copy
-from dataclasses import dataclass
 from typing import Any
 
 import typer
@@ -13,12 +12,13 @@ import typer
 from dwctl.cmdline.parameters import expanded
 from dwctl.cmdline.plain import read_plainly
 from dwctl.cmdline.shared import equip
+from dwd.base.frozen import frozen
 
 IMPLIED = {"sql": "query"}
 """The verb that a noun stands for when no verb follows it."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Found:
     """The command that the first words of a line name, and the words after them."""
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, BinaryIO
 
 from dwctl.copying.etags import file_etag
 from dwctl.copying.nodes import Nodes
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Listed:
     key: str
     size: int

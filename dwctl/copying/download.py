@@ -11,7 +11,6 @@ import os
 import stat
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -22,6 +21,7 @@ from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tree import Tree, names_of, open_regular, partial_name
 from dwd.base.errors import Conflict, Corrupt, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ RANGE_BYTES = 64 * MIB
 """One call reads so much, so that each has a deadline and tries of its own."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Download:
     """Implements `Direction`. With `only`, it copies that item alone."""
 

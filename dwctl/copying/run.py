@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -17,6 +16,7 @@ from dwctl.copying.nodes import Nodes, Stopped
 from dwctl.copying.progress import CopyProgress, Meter
 from dwd.base import wire
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX, BUNDLED_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SMALL_BYTES_MAX = BUNDLED_BYTES_MAX
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Item:
     """A file and its object. `size` is that of the source, and `listed` is None where there is no object."""
 

@@ -13,18 +13,18 @@ import re
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.runtime import portable
 
 _PARTIAL = re.compile(r"\.dwctl-[0-9a-f]{16}\.part")
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Entry:
     """A file, by its path below the root. It has `trouble` if it could not be looked at."""
 

@@ -10,7 +10,6 @@ import hashlib
 import mimetypes
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
 
@@ -21,6 +20,7 @@ from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tree import Entry, Tree
 from dwd.base.errors import Conflict, Corrupt, DwError
+from dwd.base.frozen import frozen
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.units import MIB
 
@@ -35,7 +35,7 @@ PART_BYTES = 64 * MIB
 PARTS_MAX = 10_000
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Upload:
     """Implements `Direction`. With `only`, it copies that file, and the bucket's prefix is its whole key."""
 

@@ -8,7 +8,6 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from dwctl.context import read_cluster, remember
@@ -17,6 +16,7 @@ from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, load_plan, m
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, layout_pb2
@@ -34,7 +34,7 @@ VOTERS_MAX = 5
 Report = Callable[[str], None]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class NodeView:
     """A node as `dev status` shows it."""
 

@@ -11,13 +11,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from itertools import permutations
 
 from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, write_plan
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 
 RELAY = "_relay"
 """The relay is started and stopped like a node of this name, which no region can have."""
@@ -27,7 +28,7 @@ LISTENERS = 4
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,31}")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FederationSpec:
     """The arguments of `dev up` for a federation. `nodes` applies to each region."""
 
@@ -40,7 +41,7 @@ class FederationSpec:
     supervision: Supervision | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class FederationPlan:
     """The regions, of which the first founds the federation, and the port on which the relay answers dwctl."""
 

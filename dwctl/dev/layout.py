@@ -15,12 +15,13 @@ import os
 import socket
 import tomllib
 from contextlib import ExitStack
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from dwctl.files import write_whole
 from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.user_files import read_text
 
@@ -32,7 +33,7 @@ _places = itertools.count(os.getpid() * 97)
 """Where in the range to look next. Processes begin at different places, and none hands out a port twice in a row."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DevNode:
     """One planned daemon."""
 
@@ -54,7 +55,7 @@ class DevNode:
         return self.advertise or self.grpc
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Supervision:
     """Says that the nodes run under supervisors."""
 
@@ -63,7 +64,7 @@ class Supervision:
     """The slot that founds the cluster, and that each node runs until it is switched."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Plan:
     """What `up` was asked for, and where the nodes listen by now: that is changed in their dwd.toml, as in any cluster.
     Else it stays as it was written: the same directory is the same cluster.
@@ -82,7 +83,7 @@ class Plan:
     supervision: Supervision | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class DevFolder:
     """Paths below DIR."""
 

@@ -10,7 +10,7 @@ import fcntl
 import json
 import socket
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from enum import StrEnum
 
 from dwctl.dev.federation_plan import RELAY, load_federation
@@ -18,6 +18,7 @@ from dwctl.dev.layout import DevFolder
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.escaping import shell_word
+from dwd.base.frozen import frozen
 
 ANSWER_SECONDS = 30.0
 ANSWER_BYTES_MAX = 65_536
@@ -36,7 +37,7 @@ class LinkState(StrEnum):
     """They are closed at once."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rule:
     """What is done to one direction of a link. A rate of 0 is no limit."""
 

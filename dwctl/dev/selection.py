@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -12,11 +11,12 @@ from dwctl.context import find_cluster
 from dwctl.dev.cluster import select
 from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder, Plan, load_plan
+from dwd.base.frozen import frozen
 
 DirOption = Annotated[Path | None, typer.Option("--dir", help="The cluster's directory; default: the context's.")]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Chosen:
     """The selected daemons of one cluster, with a label for messages."""
 

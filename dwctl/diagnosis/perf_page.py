@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from dwctl.session import as_document
 from dwctl.tables import Column, Table, table
+from dwd.base.frozen import frozen
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ COLUMNS = (
 PATH_CHARS_MAX = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Measured:
     node: str
     part: str

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from dwctl.tables import COLOURS
+from dwd.base.frozen import frozen
 from dwd.base.units import natural
 
 LEVELS = "▁▂▃▄▅▆▇█"
 NUMBER_CHARS = 5
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Cell:
     """A cell without a `value` sorts by its text."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dwctl.tables import PADDING, Column, Line, Table, shown
@@ -15,6 +14,7 @@ from dwctl.top.panels import Panel, Row
 from dwctl.top.rates import Rates
 from dwctl.top.view import KEYS, View
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
@@ -35,7 +35,7 @@ HINTS = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Picture:
     """What is known. `trouble` says why it is not up to date."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import partial
 from itertools import starmap
 from typing import TYPE_CHECKING
@@ -16,6 +15,7 @@ from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates
 from dwctl.views import job_display
 from dwctl.views.status_page import group_state
+from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
 from dwd.base.units import format_bytes, format_duration, natural
 
@@ -39,7 +39,7 @@ _SHARD_JOBS = {"shard.split": "splitting", "shard.merge": "merging", "shard.move
 Facts = Iterable[tuple[str, str]]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Row:
     """`key` stays the same from one overview to the next. `details` is called only for a row that is opened."""
 
@@ -48,7 +48,7 @@ class Row:
     details: Callable[[], Facts] = tuple
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Panel:
     """`order` is the column that sorts until another is chosen. Rows that explain themselves are not `headed`."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.features.metrics.figures import step_for, values_of
@@ -13,6 +12,7 @@ from dwctl.text import when
 from dwctl.top import cells
 from dwctl.top.cells import Cell
 from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
+from dwd.base.frozen import frozen
 from dwd.base.units import natural
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ NODE_COLUMNS = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Past:
     """`whole` has one value for the whole time, `courses` many. Their results are in the order of the queries."""
 

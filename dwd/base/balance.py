@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import Enum
 from typing import assert_never
 
 from dwd.base.clock import Rng
+from dwd.base.frozen import frozen
 
 SECONDS_MIN = 0.000_1
 """Faster answers count as this fast: below it differences are noise."""
@@ -32,7 +32,7 @@ class Strategy(Enum):
     """Fast and free: the smallest product of latency and requests under way, for its weight."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Load:
     """One candidate as the chooser sees it: `seconds` is its smoothed time to answer, 0 unknown; `weight` above 0."""
 

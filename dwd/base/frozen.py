@@ -1,54 +1,86 @@
 """Declares frozen dataclasses that are cheap to define (ADR 0070).
 
-`dataclasses` compiles six methods for each class, and two of them keep a discarded copy of the class alive. A daemon
-defines about a thousand such classes, so here they share the code of all methods but `__init__`.
+`dataclasses` compiles six methods for each class, and a daemon defines over a thousand classes that it mostly never
+uses. Here `dataclasses` makes each method when it is first needed.
+
+Hazard: a wrong declaration, such as a mutable default, is refused only then. A test tries every class.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import FrozenInstanceError, dataclass, field, fields
-from operator import attrgetter
-from reprlib import recursive_repr
-from typing import Any, TypeVar, cast, dataclass_transform
+from collections.abc import Callable, Mapping
+from dataclasses import FrozenInstanceError, dataclass, field, fields, is_dataclass
+from functools import partial
+from types import FunctionType
+from typing import Any, TypeVar, cast, dataclass_transform, overload
 
 T = TypeVar("T")
 
+_OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
+    "__init__": ("init", "frozen", "slots"),
+    "__repr__": ("repr",),
+    "__eq__": ("eq",),
+    "__hash__": ("unsafe_hash",),
+    "__getstate__": ("frozen", "slots"),
+    "__setstate__": ("frozen", "slots"),
+    "__match_args__": (),
+    "__dataclass_fields__": (),
+    "__dataclass_params__": ("frozen",),
+}
+"""The options with which `dataclass` makes each member."""
 
+
+@overload
+def frozen(kind: type[T], /) -> type[T]: ...
+@overload
+def frozen(*, kw_only: bool) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
-def frozen(kind: type[T]) -> type[T]:
+def frozen(kind: type[T] | None = None, /, *, kw_only: bool = True) -> type[T] | Callable[[type[T]], type[T]]:
     """Behaves like `dataclass(frozen=True, slots=True, kw_only=True)`. Methods that the class defines are kept."""
-    made: Any = dataclass(frozen=True, slots=True, kw_only=True, repr=False, eq=False)(kind)
-    compared = _values([one.name for one in fields(made) if one.compare])
-    hashed = _values([one.name for one in fields(made) if (one.compare if one.hash is None else one.hash)])
-
-    def equals(self: object, other: object) -> object:
-        return compared(self) == compared(other) if other.__class__ is self.__class__ else NotImplemented
-
-    for name, method in (("__eq__", equals), ("__hash__", lambda self: hash(hashed(self))), ("__repr__", _repr)):
-        if vars(made).get(name) is None:
-            setattr(made, name, method)
-    made.__setattr__ = made.__delattr__ = _refuse_change
-    if "__weakref__" in vars(made):  # early releases of 3.11 leave this reference to the discarded copy
-        del made.__weakref__
-    return cast("type[T]", made)
+    return partial(_with_slots, kw_only=kw_only) if kind is None else _with_slots(kind, kw_only=kw_only)
 
 
-def _values(names: list[str]) -> Callable[[object], tuple[object, ...]]:
-    """Returns a function that reads these attributes. `attrgetter` gives a tuple only for two or more."""
-    match names:
-        case []:
-            return lambda _: ()
-        case [name]:
-            return lambda value: (getattr(value, name),)
-        case _:
-            return attrgetter(*names)
+def _with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
+    names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
+    body = {name: value for name, value in vars(kind).items() if name not in {"__dict__", "__weakref__"}}
+    defaults = {name: body.pop(name) for name in names if name in body}
+    inherited = {slot for base in kind.__mro__[1:] for slot in vars(base).get("__slots__", ())}
+    body |= {name: _DeferredMember(defaults, kw_only=kw_only) for name in _OPTIONS_BY_MEMBER if body.get(name) is None}
+    body["__slots__"] = tuple(name for name in names if name not in inherited)
+    body["__qualname__"] = kind.__qualname__
+    body["__setattr__"] = body["__delattr__"] = _refuse_change
+    return cast("type[T]", type(cast("Any", kind))(kind.__name__, kind.__bases__, body))
 
 
-@recursive_repr()
-def _repr(self: Any) -> str:
-    shown = ", ".join(f"{one.name}={getattr(self, one.name)!r}" for one in fields(self) if one.repr)
-    return f"{type(self).__qualname__}({shown})"
+class _DeferredMember:
+    """Replaces itself, when it is first read, with what `dataclass` makes for a class with the same fields."""
+
+    __slots__ = ("_defaults", "_kind", "_kw_only", "_name")
+
+    def __init__(self, defaults: Mapping[str, object], *, kw_only: bool) -> None:
+        self._defaults, self._kw_only = defaults, kw_only
+
+    def __set_name__(self, kind: type, name: str) -> None:
+        self._kind, self._name = kind, name
+
+    def __get__(self, instance: object, owner: type) -> object:
+        options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
+        member = vars(dataclass(kw_only=self._kw_only, **options)(self._template()))[self._name]
+        setattr(self._kind, self._name, member)
+        return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
+
+    def _template(self) -> type:
+        """It has no bases, so that it does not count as a subclass of them."""
+        kind = self._kind
+        inherited = {one.name: one for base in kind.__mro__[:0:-1] if is_dataclass(base) for one in fields(base)}
+        body: dict[str, object] = {name: one for name, one in inherited.items() if name not in kind.__annotations__}
+        body |= self._defaults
+        body["__annotations__"] = {name: one.type for name, one in inherited.items()} | kind.__annotations__
+        # Without a docstring, `dataclass` would take the time to write one.
+        body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
+        if hasattr(kind, "__post_init__"):
+            body["__post_init__"] = kind.__post_init__
+        return type(kind.__name__, (), body)
 
 
 def _refuse_change(_self: object, name: str, _value: object = None) -> None:

@@ -1,7 +1,8 @@
-"""Between the values of dwd.meta.core and their protobuf messages, by name: one plan a type, made at import.
+"""Between the values of dwd.meta.core and their protobuf messages, by name. Each type has one plan.
 
-A dataclass and its message have the same name and the same field names; a difference is an InvariantViolation at
-import, so neither side can drift. NewTypes are plain on the wire, tuples repeated, `X | None` an optional field.
+A dataclass and its message have the same name and the same field names. A plan is made at its first use and refuses a
+difference, and a test makes them all. NewTypes are plain on the wire, tuples are repeated fields, and
+`X | None` is an optional field.
 """
 
 from __future__ import annotations
@@ -231,13 +232,13 @@ class _Union:
         if set(cases) != {kind.__name__ for kind in kinds}:
             raise InvariantViolation(f"{oneof} and its types differ in {set(cases) ^ {k.__name__ for k in kinds}}")
         self.case_of = {kind: cases[kind.__name__] for kind in kinds}
-        self.plan_of_case = {cases[kind.__name__]: plan_of(kind) for kind in kinds}
+        self._kind_of = {case: kind for kind, case in self.case_of.items()}
 
     def encode(self, value: Any, **others: Any) -> bytes:
         case = self.case_of.get(type(value))
         if case is None:
             raise InvariantViolation(f"{type(value).__name__} is no {self._oneof}")
-        wire = self.plan_of_case[case].to_wire(value)
+        wire = plan_of(type(value)).to_wire(value)
         return self._message(**others, **{case: wire}).SerializeToString()
 
     def parse(self, encoded: bytes) -> tuple[Any, Any]:
@@ -250,7 +251,7 @@ class _Union:
         case = message.WhichOneof(self._oneof)
         if case is None:
             raise VersionRefused("meta.unknown_kind", f"a {self._oneof} this daemon does not know")
-        return message, self.plan_of_case[case].from_wire(getattr(message, case))
+        return message, plan_of(self._kind_of[case]).from_wire(getattr(message, case))
 
 
 def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:

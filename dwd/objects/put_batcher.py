@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.policy import Policy
@@ -49,7 +50,7 @@ class BatchKey(NamedTuple):
     policy: Policy
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class BatchEntry:
     """The offset of one put in a written shared block, whose fragments name `key` as their owner."""
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import OutcomeUnknown, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.regions import REGION_CLOSED, region_closed
 from dwd.meta.view import ControlView
 from dwd.objects.regions_port import DRAFTED_FIELD, Lease
@@ -25,7 +25,7 @@ GATE_SECONDS = 0.25
 """The delay between tries at a shard that is still closed, although the federation config has opened the region."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class RegionGate:
     """Every method raises Unavailable geo.region_closed. Outside of a federation none does."""
 

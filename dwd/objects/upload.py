@@ -20,6 +20,7 @@ from typing import TypeVar, TypeVarTuple
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import OBJECT_BYTES_MAX
 from dwd.meta.core.control.rows import BucketRow
@@ -64,7 +65,7 @@ class Stored:
     """Both mean what they do in `PutObject`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Target:
     """What a body is stored for: a key of a bucket, in a storage class (empty: the standard one)."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any
@@ -22,6 +22,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
 from dwd.base.formats.signed_reports import FORMS, signature_of
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.base.user_files import read_bytes, read_keys
@@ -49,7 +50,7 @@ class Switch(StrEnum):
     OFF = "off"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Conditions:
     """What a drill acts on, and the limits that it must keep."""
 

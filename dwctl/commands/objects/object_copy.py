@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -14,6 +13,7 @@ from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ EXAMPLE = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class CopySpec:
     """A copy between this machine and a bucket. `key` is a prefix if it is `recursive`."""
 

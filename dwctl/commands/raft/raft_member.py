@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -15,6 +14,7 @@ from dwctl.session import Client, GroupArgument, YesFlag, as_document
 from dwctl.tables import table
 from dwctl.views import raft_page
 from dwd.base.errors import Conflict, DeadlineExceeded, OutcomeUnknown, Unavailable
+from dwd.base.frozen import frozen
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import consensus_pb2
@@ -37,7 +37,7 @@ ForceFlag = Annotated[
 ]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ChangeFlags:
     """How a change of members is made and followed."""
 

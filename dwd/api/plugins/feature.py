@@ -7,7 +7,7 @@ reference names a callable that takes the node's `FeatureContext`. It may be asy
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Generic, TypeVar
 
 from dwd.api.plugins.access import Access
@@ -46,7 +46,7 @@ class Service:
     """Lighter servicers for single methods. A call of such a method does not load `build`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class JobSpec:
     """A kind of job, and the roles that may start, pause, resume and cancel it."""
 
@@ -66,7 +66,7 @@ class JobSpec:
     """Names the same for pausing, resuming and cancelling. It also takes the job's row."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class WorkerSpec:
     """A background worker. It is listed as idle until `when` first holds, and runs from then on.
 
@@ -83,7 +83,7 @@ class WorkerSpec:
     """It is tested once, when the node starts. Where it does not hold, the worker is not even listed."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Extension:
     """One contribution to an extension point."""
 

@@ -8,19 +8,18 @@ Source: AWS "Error responses" (list of error codes).
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.api.s3.core.versions import deletion_headers
 from dwd.base import errors
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import REFUSAL
+from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.xml_write import document, element
 
 RETRY_AFTER_SECONDS = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class S3Error:
     """`message` replaces the error's own where that is not for clients."""
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from io import BytesIO
 from itertools import zip_longest
@@ -19,6 +18,7 @@ from reportlab.lib.pagesizes import A4
 from reportlab.platypus import CondPageBreak, Flowable, SimpleDocTemplate, Table
 
 from dwd.base.escaping import visible
+from dwd.base.frozen import frozen
 from dwd.base.reports.pdf.canvas import TextCanvas
 from dwd.base.reports.pdf.fonts import EM, SystemFonts
 from dwd.base.reports.pdf.typesetting import Line, lines_of, width_of
@@ -33,7 +33,7 @@ _ROW_LINES = 20
 """A longer row is divided, so that a page can end within it. reportlab's own division fails for some heights."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Style:
     font: str
     size: float

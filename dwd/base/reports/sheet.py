@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from dwd.base.frozen import frozen
 
@@ -15,7 +14,7 @@ _COLOURS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Bar:
     """Its length is a share of its column, and its colour is that of the verdict."""
 
@@ -23,7 +22,7 @@ class Bar:
     verdict: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Section:
     """A table. `shares` are the widths of its columns in percent.
 

@@ -44,7 +44,7 @@ class Layer(Generic[T]):
     key: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Values:
     """Resolves any setting for one scope. Rules between settings look through it."""
 

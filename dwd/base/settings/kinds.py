@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from dwd.base.choices import spelled_as
@@ -125,7 +124,7 @@ class Duration(Kind[int]):
         return format_seconds(value)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class OneOf(Kind[T]):
     """One of a few words, each of which stands for a value."""
 
@@ -146,7 +145,7 @@ class OneOf(Kind[T]):
         return next(word for word, meant in self.words.items() if meant == value)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class OrWord(Kind[T | None]):
     """A value of another kind, or one word such as "auto", which is read as None."""
 

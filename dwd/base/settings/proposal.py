@@ -7,7 +7,6 @@ say since an upgrade brought a new rule, never stand in the way of another chang
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
@@ -16,7 +15,7 @@ from dwd.base.settings.declaration import AnySetting, Layer, Rule, Values
 from dwd.base.settings.keys import CLUSTER, Scope, split_key
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Texts:
     """Stored settings as a mapping from keys to texts."""
 

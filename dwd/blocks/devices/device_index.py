@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.volumes.index import FragmentIndex, IndexDamaged
@@ -16,7 +16,7 @@ INDEX = "index.sqlite"
 _log = structlog.get_logger("dwd.blocks")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class IndexPlace:
     """Of one device. Its methods block."""
 

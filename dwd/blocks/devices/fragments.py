@@ -7,7 +7,6 @@ Implementations: `LocalFragments` (dwd.blocks.devices.service) on the node that 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Protocol
 
@@ -31,7 +30,7 @@ class Purpose(IntEnum):
     """Repair of a block that is one loss from unreadable."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class CopyKey:
     """One copy of a fragment: `copy` is what `held` said of it. Written again, it is another copy."""
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -25,6 +24,7 @@ from dwd.base.errors import (
     InvariantViolation,
     StorageFailed,
 )
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
@@ -143,7 +143,7 @@ class FragmentServer:
         return self.clock.monotonic() + left_ms / 1000
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Put:
     call: Request
     fragment: PutFragment

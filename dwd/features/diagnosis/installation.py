@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError
+from dwd.base.frozen import frozen
 from dwd.base.machine import Listener
 from dwd.base.user_files import read_keys
 from dwd.features.context import FeatureContext, per_node
@@ -25,7 +26,7 @@ LOOK_SECONDS = 3.0
 SYNC_SAMPLES = 5
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Examiner:
     """Examines the machine of one node."""
 

@@ -15,7 +15,6 @@ import re
 import threading
 from collections import deque
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
@@ -51,7 +50,7 @@ class Spooled:
     format: int = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Sealed:
     name: str
     content: bytes

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 
 from dwd.base.errors import SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
 from dwd.features.audit.retention.archive import VAULT_KIND, ArchiveState
@@ -20,7 +20,7 @@ from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 from dwd.objects.revoked_links import REVOKED_LINKS
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class RollbackGuard:
     """Wraps the rollback of migrations with these checks and cleanups."""
 

@@ -27,6 +27,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from dwd.base.crypto_policy import SYMMETRIC_KEY_BYTES
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.net.keys.boxes import FORMAT, HEADER, NONCE_BYTES, OVERHEAD_BYTES, SALT_BYTES
 from dwd.net.keys.node_encryption import NodeKeyPair, decrypt_box, encrypt_for
 
@@ -42,7 +43,7 @@ _RING = struct.Struct(">BIH")
 _RING_KEY = struct.Struct(f">I{KEY_BYTES}s")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Keys:
     of_version: Mapping[int, bytes] = field(repr=False)
     active: int

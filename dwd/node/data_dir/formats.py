@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base import header_format
 from dwd.base.formats import evidence_packages
 from dwd.base.formats.audit import events
 from dwd.base.formats.audit import records as audit_records
+from dwd.base.frozen import frozen
 from dwd.blocks.devices import marker, scrubber
 from dwd.blocks.devices.volumes import fragment, index
 from dwd.blocks.healing import repair_log
@@ -32,7 +31,7 @@ from dwd.runtime.journal import segments
 _DATA, _IDENTITY, _DEVICE, _GROUPS, _OUTSIDE = "data_dir", "identity_dir", "devices", "groups", "outside the cluster"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Format:
     name: str
     place: str

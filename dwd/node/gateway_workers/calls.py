@@ -12,7 +12,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass
 from enum import IntEnum, auto
 from functools import partial
 from typing import Any, TypeAlias
@@ -22,6 +21,7 @@ import structlog
 from dwd.base import wire
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
@@ -70,7 +70,7 @@ _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Ve
 """The calls that are traced. A read round serves many requests, and what is passed on takes many calls."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class IpcCall:
     """The input of a handler. The deadline is on the handler's own monotonic clock."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from enum import IntEnum, auto
 
 from pydantic import BaseModel, ConfigDict
@@ -12,6 +12,7 @@ from pydantic import BaseModel, ConfigDict
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
 from dwd.base.slo.meter import Count
 from dwd.base.slo.objectives import Objective
@@ -102,7 +103,7 @@ class Step(IntEnum):
     END = auto()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Forwarded:
     """A forwarded request. Its strings may hold invalid UTF-8, which only `json` preserves."""
 

@@ -6,10 +6,10 @@ Source: AWS "Access control list (ACL) overview": permissions, predefined groups
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.principals import Principal
 
@@ -36,7 +36,7 @@ class Group(Enum):
 PUBLIC = frozenset({Group.ALL_USERS, Group.AUTHENTICATED_USERS})
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Grant:
     """`grantee`: a user by name, or a group."""
 

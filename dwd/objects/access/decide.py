@@ -15,7 +15,7 @@ Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum
 
 from dwd.base.conflict_keys import CONFLICT_MARK, original_key
@@ -45,7 +45,7 @@ class Reason(Enum):
     NOT_ALLOWED = "nothing allows it"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Decision:
     allowed: bool
     reason: Reason

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.frozen import frozen
 
 SCANS_MAX = 16
 """Pieces of one policy that may need a search character by character."""
@@ -77,7 +77,7 @@ class Pattern:
         return True
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Piece:
     """What stands between two stars: texts and their offsets; `text` where it is a single one."""
 

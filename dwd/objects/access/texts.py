@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.malformed import PolicyRule, malformed
@@ -20,7 +20,7 @@ _WITH_DEFAULT = re.compile(r"([^,]*),\s*'([^']*)'\s*")
 _ESCAPED = frozenset("*?$")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Variable:
     key: str
     """Of a condition, in lower case."""

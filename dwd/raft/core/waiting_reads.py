@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core.types import ZERO_INDEX, ReadId
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class WaitingRead:
     """`source` is the replica that asked; this replica's own reads carry its own id."""
 

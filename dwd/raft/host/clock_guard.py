@@ -17,7 +17,6 @@ answers that came after it woke set that right.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
 import structlog
 
@@ -54,7 +53,7 @@ class ClockStatus:
     voters: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Sample:
     ahead_ms: float
     """The other's wall clock less this node's monotonic one."""

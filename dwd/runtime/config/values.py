@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import dataclass
 from enum import Enum
 from typing import Annotated, Any, Self, get_args
 
@@ -119,7 +118,7 @@ def _size(value: object) -> object:
     return value
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class TextRules:
     """Annotates a string with the rules that it must satisfy."""
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 
+from dwd.base.frozen import frozen
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.busiest import BUCKETS
 from dwd.runtime.observability.metrics import Counter, Declaration, Distribution, Gauge, Histogram, Key, Label
@@ -18,7 +19,7 @@ from dwd.runtime.observability.metrics import Counter, Declaration, Distribution
 _gatherers: list[Callable[[], Awaitable[None]]] = []
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Increments:
     """What counters and histograms have gained, and where gauges stand."""
 

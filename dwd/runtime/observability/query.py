@@ -11,7 +11,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 from typing import Any, Protocol
@@ -74,7 +73,7 @@ class Match(StrEnum):
     NOT_PATTERN = "!~"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Matcher:
     """A condition on one label. A series that lacks the label has the empty value. Raises InvalidArgument."""
 

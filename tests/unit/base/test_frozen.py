@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import copy
 import gc
+import inspect
+import pickle
+import pkgutil
 import weakref
-from dataclasses import FrozenInstanceError, dataclass, field, replace
+from dataclasses import FrozenInstanceError, dataclass, field, fields, is_dataclass, replace
+from importlib import import_module
 from itertools import product
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 
+import dwctl
+import dwd
 from dwd.base.frozen import frozen
 
 STANDARD = dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,3 +62,51 @@ def test_first_copy_of_the_class_is_freed() -> None:
     first, kind = weakref.ref(kind), frozen(kind)
     gc.collect()
     assert first() is None
+
+
+@frozen(kw_only=False)
+class Point:
+    limit: ClassVar[int] = 9
+    x: int
+    y: int = 2
+    seen: tuple[int, ...] = field(default_factory=tuple, kw_only=True)
+
+    def __post_init__(self) -> None:
+        if self.x > self.limit:
+            raise ValueError("too far")
+
+
+@frozen
+class Labelled(Point):
+    label: str = ""
+
+
+def test_positional_fields_defaults_and_checks_are_inherited() -> None:
+    assert list(inspect.signature(Labelled).parameters) == ["x", "y", "seen", "label"]
+    assert (Labelled.__match_args__, Labelled.__slots__) == (("x", "y"), ("label",))
+    assert pickle.loads(pickle.dumps(Labelled(1, label="a"))) == Labelled(1, 2, seen=(), label="a")  # noqa: S301
+    with pytest.raises(ValueError, match="too far"):
+        Labelled(10)
+
+
+def test_nothing_is_compiled_before_it_is_used() -> None:
+    kind = frozen(plain("a"))
+    assert not inspect.isfunction(vars(kind)["__init__"])
+    kind(a=1)
+    assert [inspect.isfunction(vars(kind)[name]) for name in ("__init__", "__repr__")] == [True, False]
+
+
+def test_wrong_declaration_is_refused_when_its_fields_are_read() -> None:
+    kind = frozen(plain("a", a=[]))
+    with pytest.raises(ValueError, match="mutable default"):
+        fields(kind)
+
+
+@pytest.mark.slow
+def test_every_class_of_the_product_is_declared_rightly() -> None:
+    found = (one.name for top in (dwd, dwctl) for one in pkgutil.walk_packages(top.__path__, f"{top.__name__}."))
+    modules = [import_module(name) for name in found if not name.endswith("__main__")]
+    kinds = {one for module in modules for one in vars(module).values() if isinstance(one, type) and is_dataclass(one)}
+    assert len(kinds) > 1000
+    for kind in kinds:
+        assert callable(kind.__init__)

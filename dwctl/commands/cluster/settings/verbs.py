@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -15,6 +15,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -22,7 +23,7 @@ SettingArgument = Annotated[str, typer.Argument(help="The setting, as `dwctl set
 OneSettingArgument = Annotated[str, typer.Argument(help="Only this setting.")]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Scope:
     """What a value holds for. With nothing named, that is the cluster."""
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
 
 from dwctl.credentials import now_unix_ms
+from dwd.base.frozen import frozen
 from dwd.base.instants import parse_time
 
 SEQUENCE_MAX = (1 << 63) - 1
@@ -16,7 +17,7 @@ Since = Annotated[str, typer.Option(help="From then on: 2h or 7d ago, 2026-03-01
 Until = Annotated[str, typer.Option(help="Before then; written as --since is.")]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Filter:
     """The conditions that a record must meet. An empty one is met by all."""
 

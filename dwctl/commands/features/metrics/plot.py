@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from dwctl.commands.features.metrics.figures import scale_of
 from dwctl.tables import Line
+from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 
 _BLANK = 0x2800
@@ -23,7 +23,7 @@ _TIME_STEPS = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Curve:
     """Values at even distances from the plot's start to its end. None is a gap, and the line breaks there."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import sys
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -17,6 +16,7 @@ from dwctl.tables import Column, Table, table
 from dwctl.terminal import has_colours, width_of
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
 from dwd.base.units import first_few
@@ -37,7 +37,7 @@ StepOption = Annotated[str, typer.Option(help="The time between two points, like
 UntilOption = Annotated[str, typer.Option(help="End then, like 2h or 2026-03-01T22:00Z.")]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Selection:
     """Which series of a metric are read, and how."""
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.features.sql.results import Printer, printer_for
@@ -16,6 +15,7 @@ from dwctl.terminal import columns_of, width_of
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.escaping import visible
 from dwd.base.formats.compliance import PURPOSE_HEADER
+from dwd.base.frozen import frozen
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ CALL_SECONDS = 2 * 3_600.0
 """The node's own timeout ends a query long before this."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class QueryOptions:
     """The command-line options that apply to every query."""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Annotated
 
@@ -16,6 +15,7 @@ from dwctl.upgrades import page
 from dwctl.upgrades.discovery import upgrade_client
 from dwctl.upgrades.rollback_wait import ROLL, awaiting_rollback
 from dwd.base.errors import SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
 from dwd.base.releases import Release
 
@@ -36,7 +36,7 @@ class OnFailure(StrEnum):
 ReleaseArgument = Annotated[str, typer.Argument(help="The new release, like 1.2.0.")]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Rollout:
     """How the nodes are upgraded."""
 

@@ -8,7 +8,6 @@ import json
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +19,7 @@ from dwctl.forms import json_line
 from dwctl.output import Output
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.formats.advisories import Severity
+from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import first_few
 from dwd.features.vulnerabilities import inventory
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import advisories_pb2 as pb
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class Target:
     """What is scanned. Scans with the same `names` are compared with each other."""
 
@@ -49,7 +49,7 @@ class Target:
         return Target(names=self.names + other.names, components=components, gaps=self.gaps + other.gaps)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@frozen
 class ScanOptions:
     """The options for evaluating and reporting a scan."""
 

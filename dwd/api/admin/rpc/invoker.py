@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
 from typing import Any
 
 from google.protobuf.message import Message
@@ -19,6 +18,7 @@ from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS, require_method
 from dwd.base.errors import DwError, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
@@ -35,7 +35,7 @@ class AdminCall:
         identify(self.request, peer, role)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class AdminInvoker:
     """Each method raises PermissionDenied, Unavailable, and whatever the middleware and the servicer raise."""
 

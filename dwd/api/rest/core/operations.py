@@ -7,7 +7,7 @@ are referenced elsewhere.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 
 from dwd.api.rest.core.routing import Template
@@ -54,7 +54,7 @@ class Content:
     """Of a request: an empty body would not do."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Answer:
     """`headers`: what each tells."""
 

@@ -10,18 +10,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from dwd.base import errors
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 
 MEDIA_TYPE = "application/problem+json"
 RETRY_AFTER_SECONDS = 1
 ASK = "tell the operators of this cluster the request id"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Kind:
     """`public`: what an application is told instead of the error's own words."""
 

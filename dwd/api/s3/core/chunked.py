@@ -15,11 +15,11 @@ least (InvalidChunkSizeError). Here only the mean counts, and an eighth of that 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_hex
 
 LINE_BYTES_MAX = 4_096
@@ -33,14 +33,14 @@ _EMPTY_LINES_MAX = 4
 _SIGNATURE = b"chunk-signature="
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class ChunkData:
     """A piece of a chunk's payload."""
 
     data: memoryview
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class ChunkEnd:
     """A chunk is complete; `signature` is what its header claimed, empty when unsigned."""
 

@@ -6,7 +6,6 @@ import os
 import re
 import unicodedata
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import groupby, islice, pairwise
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Any
 import uharfbuzz
 
 from dwd.base.escaping import MODIFIERS
+from dwd.base.frozen import frozen
 
 EM = 1_000
 FILES_MAX = 5_000
@@ -25,7 +25,7 @@ _UNSUITED = re.compile("bold|italic|oblique|light|thin|black|condensed|color|las
 Point = tuple[float, float]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Cluster:
     """The smallest part of a text that can be drawn alone, such as a syllable. `outline` is a path of PDF."""
 

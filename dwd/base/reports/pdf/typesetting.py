@@ -9,13 +9,13 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import groupby, islice
 from pathlib import Path
 
 from reportlab.pdfbase.pdfmetrics import stringWidth
 
 from dwd.base.escaping import MODIFIERS, code_points, shows
+from dwd.base.frozen import frozen
 from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
 from dwd.base.reports.pdf.fonts import EM, Cluster, SystemFonts, script_of
 
@@ -24,7 +24,7 @@ STANDARD_ENCODING = "cp1252"
 _MIRRORED = str.maketrans("()[]{}<>«»", ")(][}{><»«")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Piece:
     """`font` names a standard font. It is empty for a cluster that brings its own outline."""
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.validation.json_read import Json
 from dwd.base.work import Work
 
@@ -25,14 +26,14 @@ Place = tuple["Place", str | int] | None
 """A location in the document: the parent's location, and the name or index within the parent."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Failure:
     place: Place
     keyword: str
     allowed: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Check:
     """A keyword without subschemas. `holds` is called for values of `kind`, and other values pass."""
 

@@ -19,7 +19,6 @@ from __future__ import annotations
 import struct
 from array import array
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from sys import byteorder
 from typing import NamedTuple
@@ -27,6 +26,7 @@ from typing import NamedTuple
 from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch
 from dwd.base.units import KIB
 from dwd.blocks.placement.core.profiles import Kind, Profile
@@ -43,7 +43,7 @@ _KINDS = (Kind.COPIES, Kind.REED_SOLOMON)
 _KEY = struct.Struct(">16sB")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class FragmentKey:
     """Positional: made by the thousand."""
 

@@ -22,7 +22,6 @@ import contextlib
 import threading
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import apsw
@@ -65,7 +64,7 @@ class IndexDamaged(StorageFailed):
     """The index is corrupt. It is discarded and rebuilt from the volumes, which hold all its information."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Place:
     """A fragment's frame: its head of `head` bytes at `offset` of volume `segment`, then `length` bytes of its own."""
 

@@ -15,12 +15,12 @@ import asyncio
 import hashlib
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.work import Work, collect
@@ -58,7 +58,7 @@ class Control(RecordBackend, Protocol):
     async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Table:
     """One mapping of the state: the type of its values, and how a value gives its key."""
 

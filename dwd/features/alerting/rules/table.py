@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from dwd.base.frozen import frozen
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.alerting.rules import blocks, consensus, deliveries, devices, nodes, regions, requests, security
@@ -33,7 +33,7 @@ def all_rules() -> tuple[Rule, ...]:
     return tuple(rule for section in rule_sections().values() for rule in section)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class RuleSource:
     """The rules that a node evaluates. Tests replace them with faster ones."""
 

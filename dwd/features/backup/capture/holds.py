@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import accumulate
 from operator import attrgetter
 
 from dwd.base.errors import Conflict, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, JobId, Stamp, stamp_ms
 from dwd.features.backup.context import DrContext
 from dwd.meta.core.fencing import Fence
@@ -48,7 +49,7 @@ def history_lost(reason: str) -> Conflict:
     return Conflict(HISTORY_LOST, reason, hint="run the backup again; if this stays, raise the policy's --hold-bytes")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Hold:
     """Every call raises what asking and proposing raise. A job passes its `fence`."""
 

@@ -6,8 +6,9 @@ Whoever adds a table or a kind adds its row here. `tests/unit/features/backup/te
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum
+
+from dwd.base.frozen import frozen
 
 
 class Resumed(Enum):
@@ -20,7 +21,7 @@ class Resumed(Enum):
     """It writes to the repositories of the lost cluster."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Saved:
     """Backups hold it. Records are copied with their secrets, and `noun` is what people call one."""
 
@@ -34,7 +35,7 @@ class Saved:
     """Control adds what is written to what the record has, so it is restored also where there is one."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class LeftOut:
     """Backups lack it. Where the lost cluster had some, a restore tells operators `to_do`."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from operator import eq, ge, le
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.compliance import CheckId, Framework, Scope
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting, Stored
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import DAY_SECONDS
@@ -23,7 +23,7 @@ from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_ENCRYPTION
 _GUESSING = Detector.BRUTE_FORCE
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Floor:
     """`suffices` compares a value with `bound`."""
 

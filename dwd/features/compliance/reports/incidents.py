@@ -11,11 +11,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope
+from dwd.base.frozen import frozen
 from dwd.base.ids import event_name
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
@@ -38,7 +39,7 @@ LEAD_MS = 15 * 60_000
 _OPEN, _CLOSED, _TIMELINE, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Count:
     last: int
 

@@ -10,7 +10,7 @@ attestation and an expiry never both succeed.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
@@ -54,7 +54,7 @@ class _Head:
     draft: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Page:
     entries: tuple[Entry, ...]
 

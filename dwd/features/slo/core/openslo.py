@@ -10,10 +10,10 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.slo.objectives import APPLIED_MAX, Indicator, Objective, RequestClass, Unit
 from dwd.base.units import DAY_SECONDS, KIB
 
@@ -52,7 +52,7 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
     return tuple(found.values())
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Part:
     """A node of the YAML parser, with the key that it stands under."""
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import SWITCH, Kind
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class TimeZone(Kind[str]):
     """A name of the IANA time zone database."""
 

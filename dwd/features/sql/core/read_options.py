@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from dwd.base.frozen import frozen
 from dwd.features.sql.core.decoding import codec_named
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import Format
@@ -14,7 +14,7 @@ from dwd.features.sql.core.statements import Value
 Options = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Kind:
     """What an option takes. `convert` returns the value for DuckDB, or None for one that does not fit."""
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from dwd.base.frozen import frozen
@@ -68,7 +67,7 @@ def may_be_bucket(name: str) -> bool:
     return name.isascii() and 0 < len(name) <= BUCKET_CHARACTERS_MAX
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class OperatorTable:
     """A system table that only operators may scan."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from typing import LiteralString
 
 from dwd.base.errors import InvariantViolation
@@ -79,7 +79,7 @@ class Renaming:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Catalogue:
     """The offline migrations of a binary. Raises InvariantViolation where they are out of order or skip a format."""
 

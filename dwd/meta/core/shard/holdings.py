@@ -10,9 +10,9 @@ count nothing does not exist.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.frozen import frozen
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding, HoldingsAnswer
 from dwd.meta.core.tx import Reader, Tx, has_table
 
@@ -23,7 +23,7 @@ _TABLE = """CREATE TABLE bucket_blocks (
 _OF = "bucket = ?1 AND profile = ?2 AND missing = ?3 AND lent = ?4"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class HoldingKey:
     """What is counted together."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.regions import Region
 from dwd.regions.membership.ports import A, Ask, Links, R
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
@@ -18,7 +18,7 @@ class Requirement(Protocol):
     async def __call__(self, peer: Region, *, deadline: float) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class GuardedLinks:
     """Implements `Links`. `require` comes before each question and before each answer."""
 

@@ -6,7 +6,7 @@ Hazard: the outbox keeps notifications in control. These types may only gain fie
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 
 from dwd.base.frozen import frozen
@@ -69,7 +69,7 @@ class Notification:
     attachments: tuple[Attachment, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Delivered:
     """The vendor took the notification."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import (
@@ -18,7 +18,7 @@ from dwd.features.alerting.core.conditions.signal import Signal
 from dwd.runtime.observability.query import Labels
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Both:
     """Holds where both hold. The second has the labels of the first, or some of them."""
 
@@ -57,7 +57,7 @@ class Both:
         return f"{self.first}, and {self.second}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Incomplete:
     """Holds where `first` holds. But nothing is clear while `blind` holds, which says that numbers are left out."""
 

@@ -59,7 +59,7 @@ class ConditionResult:
         return {instance.labels: instance for instance in self.instances}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Need:
     """One question to the history."""
 

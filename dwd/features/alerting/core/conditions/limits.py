@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.frozen import frozen
@@ -33,7 +33,7 @@ class Is(StrEnum):
 _OPERATORS = {Is.ABOVE: operator.gt, Is.AT_LEAST: operator.ge, Is.BELOW: operator.lt, Is.AT_MOST: operator.le}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Threshold(SignalCondition):
     """Holds of each series that is beyond the bound."""
 
@@ -60,7 +60,7 @@ class Threshold(SignalCondition):
         return f"{self.signal} is {self.comparison.words} {self.signal.unit.show(self.bound)}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Rate(SignalCondition):
     """Holds of each counter that gained at least so much in the signal's window."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from enum import Enum
 from typing import assert_never
 
@@ -123,7 +122,7 @@ def _labels(series: Series) -> Labels:
     return tuple(sorted((NODE if name == MEMBER else name, value) for name, value in series.labels.items()))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class SignalCondition:
     """The base of the conditions that read one signal."""
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 
 from dwd.base.formats.classification import DataClass
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.features.compliance.classification.core.card_scanner import CardScanner
 
@@ -29,7 +29,7 @@ _IBAN_LENGTHS |= {b"GB": 22, b"IE": 22, b"CZ": 24, b"ES": 24, b"SE": 24, b"PT": 
 _PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC |DSA |OPENSSH )?PRIVATE KEY-----(?:\r?\n|\\n)[A-Za-z0-9+/]{60}")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Detector:
     name: str
     proposes: DataClass

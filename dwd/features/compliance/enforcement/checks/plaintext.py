@@ -6,10 +6,11 @@ search keeps its position in control, and any node can take the next step.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted, format_time
 from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
@@ -33,7 +34,7 @@ _WAIT = "the search goes on by itself"
 _STORE_AGAIN = "store them again, and delete their old versions"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class PlaintextSearch:
     objects: Context
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import partial
 
 from dwd.base.formats.compliance import Check, CheckFinding, CheckId, Scope
+from dwd.base.frozen import frozen
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.checks.access import AccessChecks
@@ -26,7 +26,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.intrusion.wiring import intrusion_worker
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class SampledCheck:
     """Implements `Check`. Its proof names the node, so that no report claims more.
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.formats.compliance import CheckFinding, CheckId, Framework, State
+from dwd.base.frozen import frozen
 
 _HIPAA, _PCI = frozenset({Framework.HIPAA}), frozenset({Framework.PCI})
 _SOC2, _ISO = frozenset({Framework.SOC2}), frozenset({Framework.ISO27001})
 _ALL = frozenset(Framework)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Entry:
     """`promise` is a sentence that says what is refused."""
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeAlias, TypeVar
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.features.sql.core.answers import Batch, Column, Head, Part, Summary
 from dwd.features.sql.core.errors import Failure
@@ -39,7 +40,7 @@ class Run:
     statement: Statement
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class Stop:
     """Ends a run, whether it is complete or not."""
 

@@ -9,10 +9,10 @@ Invariant: no other command makes a row outside the bounds in a table whose stag
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import LiteralString
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.sql_text import placeholders
@@ -41,7 +41,7 @@ def _nothing_else(_shard: Shard, _row: Row, _at: At) -> int:
     return 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Ends:
     """A table in the order of (bucket, key): the sibling's rows lie at its ends."""
 
@@ -66,7 +66,7 @@ class _Ends:
         return work, False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen(kw_only=False)
 class _Walk:
     """A table in another order: all its rows are looked at. Unless it `deletes`, `remove` sees to the row itself."""
 
