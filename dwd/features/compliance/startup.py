@@ -95,18 +95,20 @@ async def _missing_grant(context: FeatureContext, job: JobRow) -> str:
 
 
 def _violated(context: FeatureContext) -> Reading:
-    if not _leads(context):
+    if not _knows_counts(context):
         return []
     counts = compliance.worker.violations if (compliance := _loaded(context)) else {}
     return [(sum(counts[at] for at in counts if at.framework is one), {"framework": one.value}) for one in Framework]
 
 
 def _unreviewed(context: FeatureContext) -> Reading:
-    if not _leads(context):
+    if not _knows_counts(context):
         return []
     uses = compliance.access.emergencies.known() if (compliance := _loaded(context)) else {}
     return sum(one.review is None for one in uses.values())
 
 
-def _leads(context: FeatureContext) -> bool:
-    return context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None
+def _knows_counts(context: FeatureContext) -> bool:
+    """Only the leader reports. Its counts are zero where compliance is not in use, and unknown while that loads."""
+    leads = context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None
+    return leads and (_loaded(context) is not None or not is_in_use(context))
