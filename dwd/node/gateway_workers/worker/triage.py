@@ -7,7 +7,6 @@ try again. It is never answered at a weaker level.
 
 from __future__ import annotations
 
-import dwd.node.features  # noqa: F401 - it registers the guards
 from dwd.api.points import GUARDED_BUCKETS
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
@@ -25,8 +24,10 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.view import ControlView
 from dwd.net.middleware.request import Audit, Effect
+from dwd.node.features import FEATURES
 from dwd.objects.consistency import HEADER
 from dwd.objects.read_through import open_seeding
+from dwd.runtime import lazy
 
 FREQUENT = frozenset(
     {
@@ -109,4 +110,5 @@ def is_guarded(view: ControlView, bucket: str) -> bool:
     return any(applies(view, bucket) for applies in _GUARDS)
 
 
-_GUARDS = GUARDED_BUCKETS.all()
+_EXTENSIONS = (one for feature in FEATURES for one in feature.extensions)
+_GUARDS = [lazy.load_now(one.reference) for one in _EXTENSIONS if one.point is GUARDED_BUCKETS]
