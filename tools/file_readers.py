@@ -16,11 +16,9 @@ ALLOWED = {
         dwd/features/vulnerabilities/inputs.py:_consult
     """,
     "files of the kernel, of Kubernetes or of the package": """
-        dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/api/console/rendering.py
-        dwd/base/former_paths.py dwd/base/requirements.py dwd/features/compliance/reports/library.py
-        dwd/features/diagnosis/system.py dwd/features/drills/scratch/ dwd/features/metrics/catalogue.py
-        dwd/features/runbooks/library.py dwd/features/upgrade/kubernetes/api.py dwd/meta/store/database.py
-        dwd/node/gateway_workers/build.py dwd/runtime/
+        dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/base/former_paths.py
+        dwd/base/requirements.py dwd/features/diagnosis/system.py dwd/features/drills/scratch/
+        dwd/features/upgrade/kubernetes/api.py dwd/node/gateway_workers/build.py dwd/runtime/
     """,
     "files that dwd or dwctl wrote for itself": """
         dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/blocks/devices/ dwd/features/backup/wiring.py

@@ -178,8 +178,10 @@ def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--st
         from dwd.node.config.load import load_with_former_names
         from dwd.node.main import run_daemon
         from dwd.node.standby import stand_by
+        from dwd.runtime.pinned_package import pin_package
 
     settings, former = load_with_former_names(config, os.environ)
+    pin_package()
     if standby:
         stand_by()
     sys.exit(run_daemon(settings, former=former))

@@ -22,7 +22,7 @@ from dwd.node.collector import MetricsPush, tracing_to_collector
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext, load_context
 from dwd.node.data_dir.version_guard import guard_version
-from dwd.node.feature_host import running_workers
+from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
@@ -102,7 +102,7 @@ class Daemon:
         background.workers.add(window)
         metadata.client.view.watch(partial(background.workers.wake, window.name))
         background.start(listeners.addresses)
-        await stack.enter_async_context(running_workers(listeners.context, FEATURES))
+        await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
         self._shutdown = shutdown

@@ -7,9 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
-from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
-from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, always
-from dwd.api.plugins.registry import BUILDS, JOBS
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec
 from dwd.base.errors import Busy, InvariantViolation
 from dwd.base.ids import JobId
 from dwd.features.context import FeatureContext
@@ -23,16 +21,13 @@ from dwd.runtime.worker import Progress, Worker
 
 UNUSED_SECONDS = 30.0
 """A worker that is not in use tests its condition this often, and whenever the control group changes."""
-ESSENTIAL = ("Admin", "Admin/NodeStatus", "Consensus", "Devices", "Failovers", "Healing", "Jobs", "Topology")
-"""Status, drain and failover must work when nothing can be imported: with files replaced, or no descriptor left."""
 
 
 def import_starts(features: Iterable[Feature]) -> None:
-    """Imports each feature's `start` and what is essential. A daemon that stands by does so before it waits."""
-    starts = (feature.start for feature in features if feature.start)
-    status = (one.reference for one in NODE_STATUS.registered + CLUSTER_STATUS.registered if one.when is always)
-    for reference in (*starts, *status, *(BUILDS[name] for name in ESSENTIAL), JOBS["node.drain"].build):
-        lazy.load_now(reference)
+    """Imports each feature's `start`. A daemon that stands by does so before it waits."""
+    for feature in features:
+        if feature.start:
+            lazy.load_now(feature.start)
 
 
 async def start_features(context: FeatureContext, features: Iterable[Feature]) -> None:
@@ -46,11 +41,19 @@ async def start_features(context: FeatureContext, features: Iterable[Feature]) -
             await context.build(feature.start)
 
 
+async def start_workers(
+    context: FeatureContext, features: Iterable[Feature], *, before_drain: AsyncExitStack, after_drain: AsyncExitStack
+) -> None:
+    """Runs the declared workers. The stacks unwind before and after the listeners drain, and stop them."""
+    specs = [spec for feature in features for spec in feature.workers if spec.exists(context)]
+    await after_drain.enter_async_context(_running(context, (one for one in specs if not one.calls_listeners)))
+    await before_drain.enter_async_context(_running(context, (one for one in specs if one.calls_listeners)))
+
+
 @asynccontextmanager
-async def running_workers(context: FeatureContext, features: Iterable[Feature]) -> AsyncIterator[None]:
-    """Runs the declared workers until the block ends."""
+async def _running(context: FeatureContext, specs: Iterable[WorkerSpec]) -> AsyncIterator[None]:
     runner, view = context.workers, context.meta.view
-    workers = [LazyWorker(spec, context) for feature in features for spec in feature.workers if spec.exists(context)]
+    workers = [LazyWorker(spec, context) for spec in specs]
 
     def wake_due() -> None:
         for worker in workers:

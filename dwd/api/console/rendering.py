@@ -10,7 +10,7 @@ import hashlib
 from importlib.util import find_spec
 from pathlib import Path
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from jinja2 import DictLoader, Environment, StrictUndefined
 from markupsafe import Markup
 
 from dwd.api.console.formats import FILTERS, url, with_query
@@ -20,6 +20,7 @@ from dwd.api.points import CONSOLE_PAGES
 from dwd.base.escaping import visible_lines
 from dwd.base.frozen import frozen
 from dwd.base.redundancy import single_copies
+from dwd.runtime.pinned_package import read_folder
 
 HERE = Path(__file__).parent
 MEDIA_TYPES = {".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
@@ -39,13 +40,12 @@ class Renderer:
 
     def __init__(self) -> None:
         self.files = {
-            path.relative_to(static).as_posix(): _read(path)
-            for static in folders("static")
-            for path in static.rglob("*")
-            if path.suffix in MEDIA_TYPES
+            name: StaticFile(media_type=media_type, content=content, version=hashlib.sha256(content).hexdigest()[:12])
+            for name, content in _files("static").items()
+            if (media_type := MEDIA_TYPES.get(Path(name).suffix))
         }
         self._templates = Environment(
-            loader=FileSystemLoader(folders("templates")),
+            loader=DictLoader({name: text.decode() for name, text in _files("templates").items()}),
             autoescape=True,
             finalize=_shown,
             undefined=StrictUndefined,
@@ -82,7 +82,5 @@ def _shown(value: object) -> object:
     return visible_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
-def _read(path: Path) -> StaticFile:
-    content = path.read_bytes()
-    version = hashlib.sha256(content).hexdigest()[:12]
-    return StaticFile(media_type=MEDIA_TYPES[path.suffix], content=content, version=version)
+def _files(name: str) -> dict[str, bytes]:
+    return {path: content for folder in folders(name) for path, content in read_folder(folder).items()}

@@ -70,7 +70,7 @@ class JobSpec:
 class WorkerSpec:
     """A background worker. It is listed as idle until `when` first holds, and runs from then on.
 
-    It runs only while the node listens and has a copy of the control group.
+    It starts once the node listens and has a copy of the control group, and stops after the listeners have drained.
     """
 
     name: str
@@ -81,6 +81,8 @@ class WorkerSpec:
     wakes_on: frozenset[Part] = frozenset()
     exists: Condition = always
     """It is tested once, when the node starts. Where it does not hold, the worker is not even listed."""
+    calls_listeners: bool = False
+    """It sends requests to its own node, so it stops before the listeners drain."""
 
 
 @frozen(kw_only=False)

@@ -14,6 +14,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.prometheus_names import prometheus_name
 from dwd.runtime.observability.query import NODE, Query, Read
+from dwd.runtime.pinned_package import read_data
 
 PREFIX = "dwd."
 ADDED_LABELS = ("gateway_worker", "overflow")
@@ -29,7 +30,7 @@ def _parse(line: str) -> metrics.Instrument:
 
 
 FILE = Path(__file__).with_suffix(".jsonl")
-_SHIPPED = {one.name: one for one in map(_parse, FILE.read_text(encoding="utf-8").splitlines())}
+_SHIPPED = {one.name: one for one in map(_parse, read_data(FILE).decode().splitlines())}
 
 
 def instruments() -> dict[str, metrics.Instrument]:

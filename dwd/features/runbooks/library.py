@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
-from importlib.resources import files
+from pathlib import Path
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
@@ -13,6 +13,7 @@ from dwd.features.runbooks.core.language import parse
 from dwd.features.runbooks.core.model import Runbook
 from dwd.features.runbooks.thread_pool import in_pool
 from dwd.meta.core.command_versions import too_early
+from dwd.runtime.pinned_package import read_folder
 
 SPELLINGS_VERSION = 19
 
@@ -20,8 +21,8 @@ SPELLINGS_VERSION = 19
 @cache
 def shipped() -> Mapping[str, str]:
     """Returns the sources by name, in that order."""
-    found = (files("dwd.features.runbooks") / "shipped").iterdir()
-    return dict(sorted((one.name.removesuffix(".yaml"), one.read_text("utf-8")) for one in found))
+    found = read_folder(Path(__file__).with_name("shipped"))
+    return dict(sorted((name.removesuffix(".yaml"), text.decode()) for name, text in found.items()))
 
 
 def source_of(name: str) -> str:

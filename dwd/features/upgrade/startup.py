@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.registry import BUILDS, REGISTERED
 from dwd.base.regions import Region
 from dwd.features.context import FeatureContext
-from dwd.features.upgrade.config import Upgrade
 from dwd.features.upgrade.kubernetes.config import Kubernetes
 from dwd.features.upgrade.migrations.local import LocalMigrations
 from dwd.features.upgrade.regions.messages import REQUESTS
 from dwd.features.upgrade.rpc.migrations import MigratingService
 from dwd.meta.store.databases import Databases
 from dwd.net.rpc.server import RpcServer
-from dwd.runtime import lazy
 
 
 async def start(context: FeatureContext) -> None:
@@ -26,9 +23,3 @@ async def start(context: FeatureContext) -> None:
     context.get(RpcServer).add(MigratingService(local).register)
     if context.get(Kubernetes).stateful_set:
         context.workers.add(await context.build("dwd.features.upgrade.kubernetes.wiring:token_issuer"))
-    if context.get(Upgrade).hook is not None:
-        # Any node's hook may replace this installation. After that, this process can load nothing.
-        builds = (one.build for feature in REGISTERED.values() for one in feature.jobs + feature.workers)
-        extensions = (one.reference for feature in REGISTERED.values() for one in feature.extensions)
-        for reference in (*BUILDS.values(), *builds, *extensions):
-            await lazy.load(reference)

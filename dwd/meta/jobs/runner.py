@@ -38,7 +38,7 @@ HOLD_SECONDS = 5.0
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
 """A node that has declined a job asks for it again only after every other node has had its turn."""
-LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load", "node.replaced"})
+LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load"})
 
 _ENDED = metrics.counter(
     "dwd.jobs.ended",

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from importlib import resources
 from pathlib import Path
 from typing import LiteralString, Protocol
 
@@ -35,6 +34,7 @@ from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.runtime import portable
+from dwd.runtime.pinned_package import read_data
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 
@@ -192,8 +192,8 @@ def application_id(group: GroupId) -> int:
 
 def schema_of(group: GroupId) -> str:
     """The SQL that makes an empty database of this group's kind."""
-    folder = resources.files("dwd.meta.schema")
-    return (folder / "common.sql").read_text() + (folder / f"{group_kind(group)}.sql").read_text()
+    folder = Path(__file__).parents[1] / "schema"
+    return (read_data(folder / "common.sql") + read_data(folder / f"{group_kind(group)}.sql")).decode()
 
 
 def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, version: int) -> None:

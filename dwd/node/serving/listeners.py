@@ -49,6 +49,8 @@ class Listeners:
     node: NodeId
     addresses: NodeAddresses
     context: FeatureContext
+    after_drain: AsyncExitStack
+    """It unwinds after the listeners have closed, and before the features stop."""
 
     @classmethod
     @asynccontextmanager
@@ -56,7 +58,7 @@ class Listeners:
         """Starts the features, and binds all listeners. Raises Unavailable when a port is taken."""
         node_context, network, metadata = background.node_context, background.network, background.metadata
         settings = node_context.settings
-        async with AsyncExitStack() as feature_stack, AsyncExitStack() as stack:
+        async with AsyncExitStack() as feature_stack, AsyncExitStack() as after_drain, AsyncExitStack() as stack:
             background.healing.pacing.lag = lag.seconds
             worker_pool = WorkerPool(node_context, metadata)
             context = feature_context(background, worker_pool, lag, shutdown, feature_stack)
@@ -95,7 +97,7 @@ class Listeners:
                 s3=_at(settings.listen.s3, s3_port),
                 admin=_at(settings.listen.admin, admin_port),
             )
-            yield cls(node=context.node, addresses=addresses, context=context)
+            yield cls(node=context.node, addresses=addresses, context=context, after_drain=after_drain)
 
 
 def _s3_server(background: Background, context: FeatureContext, options: GatewayOptions) -> S3Server:

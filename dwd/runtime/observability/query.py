@@ -15,8 +15,6 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Any, Protocol
 
-import re2
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 
@@ -198,6 +196,8 @@ class MetricHistory(Protocol):
 
 @lru_cache(maxsize=256)
 def _pattern(text: str) -> Any:
+    import re2  # noqa: PLC0415 - only a query with a pattern needs it
+
     options = re2.Options()
     options.log_errors, options.max_mem = False, PATTERN_BYTES_MAX
     if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may

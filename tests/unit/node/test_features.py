@@ -12,7 +12,6 @@ import pytest
 import dwd.features
 from dwd.api.plugins import registry
 from dwd.api.plugins.feature import Feature, WorkerSpec
-from dwd.base import version
 from dwd.base.errors import InvariantViolation, Unavailable
 from dwd.node.feature_host import LazyWorker
 from dwd.node.features import FEATURES
@@ -45,26 +44,18 @@ def test_wrong_declaration_is_refused(feature, complaint):
         registry.register(feature)
 
 
-def test_nothing_is_loaded_when_another_release_was_installed(monkeypatch, tmp_path):
-    (tmp_path / "late_module.py").write_text("VALUE = 7")
-    monkeypatch.syspath_prepend(tmp_path)
-    with monkeypatch.context() as patch:
-        patch.setattr(version, "VERSION", "0.0.1")
-        with pytest.raises(Unavailable, match="another release"):
-            lazy.load_now("late_module:VALUE")
-    assert lazy.load_now("late_module:VALUE") == 7
-
-
 def test_missing_module_is_an_error_that_may_pass():
     with pytest.raises(Unavailable, match="cannot load absent_module: No module"):
         lazy.load_now("absent_module:VALUE")
 
 
-REPLACED = """
-import dwd.node.main
+NO_DESCRIPTORS = """
+import resource, dwd.node.main
 from dwd.api.plugins.registry import BUILDS, JOBS, lazy
-lazy.version.VERSION = "0.0.1"
-for name in ("Admin/NodeStatus", "Consensus", "Healing", "Jobs", "Topology"):
+from dwd.runtime.pinned_package import pin_package
+pin_package()
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+for name in ("Admin", "Admin/NodeStatus", "Consensus", "Devices", "Failovers", "Healing", "Jobs", "Topology"):
     lazy.load_now(BUILDS[name])
 lazy.load_now(JOBS["failover.node"].build)
 lazy.load_now("dwd.features.alerting.api.queries:add_status")
@@ -72,8 +63,8 @@ lazy.load_now("dwd.features.alerting.api.queries:add_status")
 
 
 @pytest.mark.slow
-def test_status_and_failover_load_when_another_release_was_installed():
-    subprocess.run([sys.executable, "-c", REPLACED], check=True, timeout=120)
+def test_status_drain_and_failover_load_when_no_file_can_be_opened():
+    subprocess.run([sys.executable, "-c", NO_DESCRIPTORS], check=True, timeout=120)
 
 
 async def busy():

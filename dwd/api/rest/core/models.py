@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
-import textwrap
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import Any, Literal, Self
@@ -29,7 +29,7 @@ class Document(BaseModel):
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
         """Describe each field by the string below it. Pydantic can do that too, but does it when the class is made, and
-        searches all modules for its source: that was a twelfth of a daemon's start.
+        searches all modules for its source, which is slow.
         """
         made = handler(schema)
         properties = handler.resolve_ref_schema(made)["properties"]
@@ -62,7 +62,10 @@ class Problem(Document):
 
 
 def _field_docstrings(model: type) -> Iterator[tuple[str, str]]:
-    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
+    """Asks the loader for the source, because the file may belong to another release by now."""
+    loader: Any = sys.modules[model.__module__].__loader__
+    classes = (one for one in ast.walk(ast.parse(loader.get_source(model.__module__))) if isinstance(one, ast.ClassDef))
+    definition = next(one for one in classes if one.name == model.__name__)
     for before, after in pairwise(ast.iter_child_nodes(definition)):
         match before, after:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):

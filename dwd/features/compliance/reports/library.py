@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cache
-from importlib.resources import files
+from pathlib import Path
 from typing import Any
 
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.features.compliance.reports.core.controls import Catalogue, Control, Evidence, Implementation, Library
+from dwd.runtime.pinned_package import read_data
 
 
 @cache
@@ -48,4 +49,4 @@ def _frozen(row: Mapping[str, Any]) -> dict[str, Any]:
 def _read(name: str) -> Any:
     import yaml  # noqa: PLC0415 - a node that makes no report never loads it
 
-    return yaml.safe_load((files(__package__) / "catalogues" / f"{name}.yaml").read_text(encoding="utf-8"))
+    return yaml.safe_load(read_data(Path(__file__).with_name("catalogues") / f"{name}.yaml"))

@@ -259,7 +259,7 @@ def test_step_that_stands_still_is_given_to_another_node() -> None:
     tell(story, meets=meets, options=replace(OPTIONS, stall=60.0))
 
 
-@pytest.mark.parametrize("code", ["meta.control_stale", "node.cannot_load", "node.replaced"])
+@pytest.mark.parametrize("code", ["meta.control_stale", "node.cannot_load"])
 def test_job_goes_to_another_node_when_only_its_runner_is_at_fault(code: str) -> None:
     async def meets(job: RunningJob) -> None:
         if job.fence.epoch == 1:

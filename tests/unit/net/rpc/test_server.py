@@ -51,13 +51,13 @@ async def test_caller_gets_the_error_when_a_handler_cannot_be_loaded(world) -> N
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
-    found = [Unavailable("node.replaced", "replaced"), grpc.unary_unary_rpc_method_handler(echo)]
+    found = [Unavailable("node.cannot_load", "unreadable"), grpc.unary_unary_rpc_method_handler(echo)]
     server = await world.serve(1, {})
     server.add(lambda to: to.add_generic_rpc_handlers((Mock(service=Mock(side_effect=found)),)))
     channels = world.channels(world.node(2))
     with pytest.raises(Unavailable) as raised:
         await _ask(channels, mutation=True)
-    assert (raised.value.code, await _ask(channels)) == ("node.replaced", b"x")
+    assert (raised.value.code, await _ask(channels)) == ("node.cannot_load", b"x")
 
 
 async def test_handler_sees_who_calls_when_admitted(world) -> None:

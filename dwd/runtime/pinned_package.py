@@ -1,0 +1,71 @@
+"""Keeps a daemon on its own release when another one is installed over it.
+
+A daemon imports much of its code at first use. So it holds a compressed copy of its package's other modules and data
+files in memory, and reads them from there. That also works when no file descriptor is left.
+
+Hazard: libraries are not copied. One that is first used after an installation is loaded in its new version.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import spec_from_file_location
+from pathlib import Path
+
+_PACKAGE = "dwd"
+_PARENT = str(Path(__file__).parents[2])
+
+_pinned: dict[str, tuple[int, bytes]] = {}
+"""The time of each file's last change, and its compressed content, by its path."""
+
+
+def pin_package() -> None:
+    """Copies what is not imported yet, and has later imports use the copy. Unreadable files are left out."""
+    imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}
+    for path in _walk(f"{_PARENT}/{_PACKAGE}"):
+        if path not in imported:
+            with suppress(OSError), Path(path).open("rb") as file:
+                _pinned[path] = os.fstat(file.fileno()).st_ctime_ns, zlib.compress(file.read(), level=1)
+    sys.meta_path.insert(0, _Finder())
+
+
+def read_data(path: Path | str) -> bytes:
+    """Returns a file of the package, as it was when the package was pinned. Raises OSError."""
+    return zlib.decompress(found[1]) if (found := _pinned.get(str(path))) else Path(path).read_bytes()
+
+
+def read_folder(folder: Path) -> dict[str, bytes]:
+    """Does the same for all data files below a folder. The keys are their relative paths, sorted."""
+    prefix = f"{folder}/"
+    paths = [path for path in list(_pinned) if path.startswith(prefix)] or _walk(str(folder))
+    return {path.removeprefix(prefix): read_data(path) for path in sorted(paths)}
+
+
+def _walk(folder: str) -> Iterator[str]:
+    for parent, children, names in os.walk(folder):
+        children[:] = (name for name in children if name != "__pycache__")
+        yield from (f"{parent}/{name}" for name in names if not name.endswith(".pyi"))
+
+
+class _Finder:
+    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        stem = f"{_PARENT}/{name.replace('.', '/')}"
+        path = next((path for path in (f"{stem}/__init__.py", f"{stem}.py") if path in _pinned), None)
+        return None if path is None else spec_from_file_location(name, path, loader=_Loader(name, path))
+
+
+class _Loader(SourceFileLoader):
+    def get_data(self, path: str) -> bytes:
+        return read_data(path)
+
+    def path_stats(self, path: str) -> Mapping[str, float]:
+        """Raises OSError if the source has been replaced. Python then neither reads nor writes cached bytecode."""
+        found = Path(path).stat()
+        if found.st_ctime_ns != _pinned[path][0]:
+            raise FileNotFoundError(path)
+        return {"mtime": found.st_mtime, "size": found.st_size}
