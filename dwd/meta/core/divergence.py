@@ -38,6 +38,11 @@ class MemberReport:
     def sound(self) -> bool:
         return self.said is not None and bool(self.said.digest) and not self.said.rot and not self.said.quarantined
 
+    @property
+    def is_behind(self) -> bool:
+        """It answers, but has not reached the checkpoint yet. Its hash may still make a majority."""
+        return self.said is not None and not self.said.digest and not self.said.quarantined
+
 
 @frozen
 class DivergedReplica:
@@ -61,7 +66,7 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
     """Compares the reports. `members` must include every member that stores data."""
     voters = [member for member in members if member.votes]
     counts = Counter(member.said.digest for member in voters if member.said is not None and member.sound)
-    complete = all(m.said is not None and (m.said.digest or m.said.quarantined) for m in members)
+    complete = all(m.said is not None and not m.is_behind for m in members)
     best, count = counts.most_common(1)[0] if counts else (b"", 0)
     if 2 * count > len(voters):
         right = tuple(m.node for m in voters if m.sound and m.said is not None and m.said.digest == best)

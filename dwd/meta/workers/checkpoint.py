@@ -100,7 +100,7 @@ class CheckpointWorker:
                 if status.failed is None and status.role is Role.LEADER:
                     await self._attend(status)
                 else:
-                    self._watched.pop(group, None)
+                    await self._stop_watching(status)
             except NotFound:
                 continue
             except DwError as error:
@@ -132,6 +132,16 @@ class CheckpointWorker:
             return
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
+    async def _stop_watching(self, status: GroupStatus) -> None:
+        """Only a leader ends an alarm. So a former leader asks its successor to compare, and drops its own."""
+        if status.alarm is not None and status.failed is None:
+            if status.leader_node in {0, self._node}:
+                return
+            leader, alarm = status.leader_node, status.alarm
+            await self._peers.suspect(leader, status.group, status.replica, alarm, seconds=ASK_SECONDS)
+            self._host.set_alarm(status.group, None)
+        self._watched.pop(status.group, None)
+
     async def _attend(self, status: GroupStatus) -> None:
         group, now = status.group, self._clock.monotonic()
         watch = self._watched.get(group)
@@ -143,9 +153,11 @@ class CheckpointWorker:
             CHECKPOINTS.add(1, group=group)
             watch.index, watch.at, watch.open = receipt.index, now, True
         if watch.open:
-            verdict = compare_states(await self._ask_all(status, LogIndex(watch.index)), watch.index)
+            reports = await self._ask_all(status, LogIndex(watch.index))
+            verdict = compare_states(reports, watch.index)
             watch.open = not verdict.complete and now < watch.at + PATIENCE_SECONDS
-            await self._carry_out(status, verdict)
+            if not (verdict.disputed and watch.open and any(one.is_behind for one in reports)):
+                await self._carry_out(status, verdict)
 
     def _due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:
         if self._checker.take_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):

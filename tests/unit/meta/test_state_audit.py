@@ -7,6 +7,7 @@ import itertools
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import AsyncMock, patch
 
 import apsw
 
@@ -202,12 +203,36 @@ async def test_alarm_is_raised_and_nothing_touched_when_two_replicas_differ(tmp_
         wrong = follower_of(auditors)
         await rot(wrong)
         await wrong.scan_all()
-        for _ in range(4):
-            for auditor in auditors.values():
-                await auditor.checkpoint.work()
+        await settle(auditors)
         alarm = leader_of(auditors).node.host.status(SHARD).alarm
         assert alarm is not None
         assert "no majority" in alarm
         assert all(a.node.host.status(SHARD).quarantined is None for a in auditors.values())
         assert await etag(wrong) == "rot"
         await put(wrong.node.client, "still served")
+
+
+async def test_no_alarm_is_raised_while_the_others_have_not_reached_the_checkpoint(tmp_path: Path) -> None:
+    async with audited(tmp_path, 3) as auditors:
+        leader = leader_of(auditors)
+        await rot(leader)
+        await leader.scan_all()
+        with patch.object(leader, "report_state", AsyncMock(return_value=StateReport())):
+            await leader.checkpoint.work()
+        assert leader.node.host.status(SHARD).alarm is None
+        await settle(auditors)
+        assert await etag(leader) == "e"
+
+
+async def test_alarm_moves_with_the_leadership(tmp_path: Path) -> None:
+    async with audited(tmp_path, 2) as auditors:
+        old, new = leader_of(auditors), follower_of(auditors)
+        await rot(new)
+        await put(new.node.client, "k3")
+        old.audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
+        await settle(auditors)
+        assert old.node.host.status(SHARD).alarm is not None
+        await old.node.host.transfer(SHARD, new.node.id, deadline=soon())
+        await until(lambda: old.node.host.status(SHARD).leader_node == new.node.id)
+        await settle(auditors)
+        assert [bool(one.node.host.status(SHARD).alarm) for one in (old, new)] == [False, True]
