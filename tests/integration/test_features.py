@@ -16,6 +16,12 @@ from tests.integration.install import Node
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "unversioned"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+RUNBOOK = """
+name: count
+summary: Count the buckets without versions.
+steps:
+  - {id: count, title: Count, check: Unversioned/Count, expect: result.buckets == 1, timeout: 10s}
+"""
 
 
 def tree_with_example(tree):
@@ -47,3 +53,5 @@ def test_example_brings_its_method_worker_and_alert(tmp_path):
         until("the bucket is counted", lambda: count(Authorization=bearer) == 1)
         assert "unversioned.count" in str(node.dwctl("worker", "list").good().json)
         until("the alert fires", lambda: "BucketsUnversioned" in str(node.dwctl("alert", "list").json), seconds=120)
+        (runbook := tmp_path / "count.yaml").write_text(RUNBOOK)
+        node.dwctl("runbook", "run", str(runbook), "--yes").good()
