@@ -1,4 +1,4 @@
-"""Remembers the devices that recently refused or did not answer a write, so that the next writes skip them.
+"""Remembers the devices that recently failed a write, and what failed and hedged writes may have left on devices.
 
 If a scheme needs every device, a write that meets a full or silent one restarts with a scheme of fewer fragments.
 The fault is remembered briefly, so that not every write pays for discovering it.
@@ -6,12 +6,16 @@ The fault is remembered briefly, so that not every write pays for discovering it
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping
 from enum import Enum
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+
+LEFTOVERS_MAX = 10_000
 
 
 class WriteFault(Enum):
@@ -57,3 +61,19 @@ class WriteFaults:
     def forget(self, device: DeviceId) -> None:
         """Clears the fault after a successful write."""
         self._noted.pop(device, None)
+
+
+class Leftovers:
+    """Fragments that no row will name: deleted when somebody gets to it, found by the orphan sweep otherwise."""
+
+    def __init__(self) -> None:
+        self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)
+
+    def add(self, device: DeviceId, key: FragmentKey) -> None:
+        self._queue.append((device, key))
+
+    def take(self, limit: int) -> list[tuple[DeviceId, FragmentKey]]:
+        return [self._queue.popleft() for _ in range(min(limit, len(self._queue)))]
+
+    def __len__(self) -> int:
+        return len(self._queue)

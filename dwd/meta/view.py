@@ -18,7 +18,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.base.strong_buckets import Pact
-from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, read_jobs, remotes
+from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, remotes
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import EventsAnswer, ListEvents
@@ -308,11 +308,11 @@ class ControlView:
         """Oldest first; the same object until one changes."""
         version = self._versions[Part.JOBS]
         if self._jobs is None or self._jobs[0] != version:
-            self._jobs = (version, self._read(read_jobs.live_jobs))
+            self._jobs = (version, self._read(read.live_jobs))
         return self._jobs[1]
 
     def job(self, job: JobId) -> JobRow | None:
-        return self._read(lambda reader: read_jobs.job(reader, job)).job
+        return self._read(lambda reader: read.job(reader, job)).job
 
     def revision(self, parts: Iterable[Part]) -> int:
         """Returns a number that rises whenever one of these parts changes in this copy."""

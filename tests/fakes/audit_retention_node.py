@@ -12,10 +12,9 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.settings.declaration import AnySetting
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.anchors.wiring import anchors_of
-from dwd.features.audit.retention.context import RetentionContext
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.full_log import FullLog
-from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.audit.retention.wiring import RetentionContext, retention_context
 from dwd.meta.core.control.commands import SetSetting
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.worker import Progress

@@ -9,8 +9,7 @@ from dwd.base.errors import DwError, Unauthenticated
 from dwd.base.work import finish
 from dwd.features.intrusion.core.analyzer import Analyzer
 from dwd.features.intrusion.core.detections import Detection, Round
-from dwd.features.intrusion.core.directory import Credential
-from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.directory import Credential, KnownNetworks
 from dwd.features.intrusion.core.lockouts import Allowance, Lockouts
 from dwd.features.intrusion.core.settings import policy_of
 from dwd.features.intrusion.lockout_filter import LockoutFilter

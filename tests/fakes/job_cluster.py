@@ -18,7 +18,7 @@ import apsw
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, JobId, LogIndex, NodeId, Stamp, stamp_of
 from dwd.meta.core.apply import Command, ControlCommands, Engine, Envelope, RegisterSession, ShardCommands
-from dwd.meta.core.control import read, read_jobs
+from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import AddNode, CreateJob, FinishJob, ReportJob, SetNodeLiveness
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, arguments_of, plan_hash
 from dwd.meta.core.control.queries import Topology
@@ -153,7 +153,7 @@ class JobCluster:
         return JobId(self.apply(NodeId(0), CONTROL_GROUP, command, None).count)
 
     def job(self, job: JobId) -> JobRow:
-        found = read_jobs.job(self.machines[CONTROL_GROUP].tx, job).job
+        found = read.job(self.machines[CONTROL_GROUP].tx, job).job
         if found is None:
             raise LookupError(job)
         return found
@@ -229,10 +229,10 @@ class JobNode:
         return self
 
     def live_jobs(self) -> tuple[JobRow, ...]:
-        return read_jobs.live_jobs(self.cluster.machines[CONTROL_GROUP].tx)
+        return read.live_jobs(self.cluster.machines[CONTROL_GROUP].tx)
 
     def job(self, job: JobId) -> JobRow | None:
-        return read_jobs.job(self.cluster.machines[CONTROL_GROUP].tx, job).job
+        return read.job(self.cluster.machines[CONTROL_GROUP].tx, job).job
 
     def topology(self) -> Topology:
         return self.cluster.machines[CONTROL_GROUP].topology()

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dwd.features.backup.repository.identities import new_identity
-from dwd.features.drills.scenarios.client import CHECK_SECONDS
+from dwd.features.drills.scenarios.region_failover import CHECK_SECONDS
 from dwd.features.drills.scratch.reaper import processes_in
 from tests.integration.federation import federation
 from tests.integration.harness import Cluster, until

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind
-from dwd.features.audit.siem.defaults import with_message_size
-from dwd.features.audit.siem.delivery import deliver
+from dwd.features.audit.siem.delivery import deliver, with_message_size
 from tests.fakes.audit_nodes import act
 from tests.fakes.memory_audit_log import MemoryAuditLog
 from tests.fakes.waiting import until

@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import GroupId, stamp_ms
 from dwd.meta.core.apply import Command, RegisterSession
 from dwd.meta.core.migrations.commands import GetLedger, Ledger, SetVersion
-from dwd.meta.core.migrations.stepper import Stepper
+from dwd.meta.core.migrations.steps import Stepper
 from dwd.meta.core.versions import Versions
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.state_hash import LOCAL_TABLES

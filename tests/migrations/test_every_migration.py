@@ -19,7 +19,7 @@ from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.core.migrations.migration import Migration
-from dwd.meta.core.migrations.stepper import Stepper
+from dwd.meta.core.migrations.steps import Stepper
 from dwd.meta.core.versions import NEWEST, Versions
 from dwd.meta.store.databases import folder_of
 from dwd.testing.full_vfs import FullVfs

@@ -37,12 +37,12 @@ from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, StorageFa
 from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceOptions, DeviceState, DeviceStats
+from dwd.blocks.devices.device_index import VolumeOpener
 from dwd.blocks.devices.fence import Fence
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
 from dwd.blocks.devices.held import held_in
 from dwd.blocks.devices.marker import Lock, Marker, read_marker
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
-from dwd.blocks.devices.volume_opener import VolumeOpener
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.blocks.devices.volumes.sizes import live_share_min

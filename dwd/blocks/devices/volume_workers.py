@@ -15,7 +15,7 @@ from dwd.base.ids import DeviceId, Stamp, hex_id
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.fragments import CopyKey
-from dwd.blocks.devices.orphan_search import owned_page
+from dwd.blocks.devices.purges import owned_page
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.volumes.compaction import COPY_BYTES, Compaction, sparse_volume
 from dwd.blocks.devices.volumes.fragment import FragmentKey

@@ -16,8 +16,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.features.backup import schedules
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
-from dwd.features.backup.catalogue.lookup import open_named, require_repo, target_at
-from dwd.features.backup.catalogue.losses import lost_ends
+from dwd.features.backup.catalogue.lookup import lost_ends, open_named, require_repo, target_at
 from dwd.features.backup.core.control_kinds import Resumed
 from dwd.features.backup.core.saved_control import SavedRecord
 from dwd.features.backup.maintenance.registry import record_archive_ends, remove_repo

@@ -1,29 +1,81 @@
-"""Examines this node's process, directories and certificates."""
+"""Examines this node's process, directories, file systems and certificates."""
 
 from __future__ import annotations
 
 import asyncio
+import errno
+import tempfile
+import threading
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field, replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
+from typing import Any, TypeVar, cast
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError
+from dwd.base.errors import Busy, DeadlineExceeded, DwError
 from dwd.base.frozen import frozen
-from dwd.base.machine import Listener
+from dwd.base.machine import Fallback, Listener
+from dwd.base.units import KIB, format_duration
 from dwd.base.user_files import read_keys
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.core.machine import Disk, Machine
-from dwd.features.diagnosis.file_system import disk_fallbacks
-from dwd.features.diagnosis.probes import Probes
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import life_of
+from dwd.runtime import libc, portable
 from dwd.runtime.config.installation import Installation
-from dwd.runtime.system_errors import Meaning, meaning
+from dwd.runtime.system_errors import Meaning, meaning, shortage, translated
 
 LOOK_SECONDS = 3.0
 SYNC_SAMPLES = 5
+PROBE_BYTES = 4 * KIB
+T = TypeVar("T")
+
+
+class Probes:
+    """Runs blocking looks at disks, which may never return, without tying up the daemon's threads.
+
+    Invariant: there is at most one thread for each name. Whoever asks while it runs waits for the same answer, so a
+    disk that hangs costs one thread however often it is asked.
+
+    Owned by one event loop.
+    """
+
+    def __init__(self) -> None:
+        self._running: dict[str, asyncio.Future[Any]] = {}
+
+    async def run(self, name: str, work: Callable[[], T], *, seconds: float) -> T:
+        """Returns what `work` does. Raises DeadlineExceeded, Busy, and what `work` raises, an OSError as DwError."""
+        running = self._running.get(name) or self._start(name, work)
+        done, _ = await asyncio.wait([running], timeout=seconds)
+        if not done:
+            raise DeadlineExceeded("diagnosis.no_answer", f"no answer within {format_duration(seconds)}")
+        outcome = running.result()
+        if isinstance(outcome, OSError):
+            raise translated(outcome, "probing") from outcome
+        if isinstance(outcome, Exception):
+            raise outcome
+        return cast("T", outcome)
+
+    def _start(self, name: str, work: Callable[[], object]) -> asyncio.Future[Any]:
+        loop = asyncio.get_running_loop()
+
+        def probe() -> None:
+            try:
+                outcome = work()
+            except Exception as error:  # noqa: BLE001 - whoever waits raises it
+                outcome = error
+            with suppress(RuntimeError):  # the loop was closed meanwhile
+                loop.call_soon_threadsafe(lambda: self._running.pop(name).set_result(outcome))
+
+        try:
+            threading.Thread(target=probe, name="dwd-probe", daemon=True).start()
+        except RuntimeError as error:
+            raise shortage(errno.EAGAIN, "starting a probe") from error
+        self._running[name] = loop.create_future()
+        return self._running[name]
 
 
 @frozen(kw_only=False)
@@ -94,3 +146,31 @@ def _looked_at(path: Path, clock: Clock) -> Disk:
         if meaning(error.errno) is not Meaning.FULL:
             raise
         return replace(found, free=0)
+
+
+@cache
+def disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
+    """Returns the fallbacks that files in the directory use. It blocks. Raises OSError, and then probes again later."""
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file, tempfile.TemporaryFile(dir=directory) as clone:
+        file.write(bytes(PROBE_BYTES))
+        descriptor = file.fileno()
+        works = {
+            Fallback.CACHED_READS: _is_supported(lambda: portable.read_nowait(descriptor, bytearray(PROBE_BYTES), 0)),
+            # posix_fallocate would not show it, because glibc writes to every block where this call fails.
+            Fallback.FALLOCATE: _is_supported(lambda: libc.call("fallocate", descriptor, 0, 0, PROBE_BYTES)),
+            Fallback.REFLINKS: portable.reflink(descriptor, clone.fileno()),
+            Fallback.DROP_CACHE: portable.drop_cache(descriptor, 0, 0),
+        }
+    return tuple(fallback for fallback, fast in works.items() if not fast)
+
+
+def _is_supported(attempt: Callable[[], object]) -> bool:
+    try:
+        attempt()
+    except BlockingIOError:  # a read found nothing in the cache, which is an answer
+        pass
+    except OSError as error:
+        if error.errno not in libc.UNSUPPORTED:
+            raise
+        return False
+    return True

@@ -22,7 +22,7 @@ from dwd.features.drills.core.report import Report
 from dwd.features.drills.core.spec import KIND, SCENARIO_INFO, parse_spec, scenario_info
 from dwd.features.drills.escrow import lend
 from dwd.features.drills.injections import injections
-from dwd.features.drills.reports.signing import signed
+from dwd.features.drills.reports.sheet import signed
 from dwd.features.drills.watch import SCHEDULES
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import drills_pb2 as pb

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.features.intrusion.core.activity import ActivityCounts
+from dwd.features.intrusion.core.activity import ActivityCounts, Overwrites
 from dwd.features.intrusion.core.cidr import cidrs_of
 from dwd.features.intrusion.core.directory import Directory
-from dwd.features.intrusion.core.overwrites import Overwrites
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFilter
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request

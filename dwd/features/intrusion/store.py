@@ -16,8 +16,7 @@ from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.intrusion.core.detectors import Detector
-from dwd.features.intrusion.core.directory import Credential
-from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.directory import Credential, KnownNetworks
 from dwd.features.intrusion.core.lockouts import GUESSERS_MAX, MISUSERS_MAX, Allowance, Lockout
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import AccessKeyAnswer

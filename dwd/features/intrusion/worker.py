@@ -16,14 +16,13 @@ from typing import Protocol
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.features.intrusion.core.activity import Report
+from dwd.features.intrusion.core.activity import SECRET_BYTES, Report
 from dwd.features.intrusion.core.analyzer import Analyzer
 from dwd.features.intrusion.core.cidr import cidrs_of
 from dwd.features.intrusion.core.detections import Detection, Round
 from dwd.features.intrusion.core.detectors import Action
 from dwd.features.intrusion.core.lockout_trial import LockoutTrial
 from dwd.features.intrusion.core.lockouts import Lockouts
-from dwd.features.intrusion.core.overwrites import SECRET_BYTES
 from dwd.features.intrusion.core.settings import DEFAULTS, policy_of
 from dwd.features.intrusion.detection_log import DetectionLog
 from dwd.features.intrusion.lockout_filter import LockoutFilter

@@ -19,7 +19,7 @@ from typing import TypeVar
 import structlog
 
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
-from dwd.base.ids import JobId, job_name, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, JobId, job_name, stamp_ms
 from dwd.base.job_arguments import normalized
 from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
 from dwd.features.runbooks.context import RunbookContext
@@ -28,7 +28,6 @@ from dwd.features.runbooks.core.interpreter import Task, failed, in_doubt
 from dwd.features.runbooks.core.language import ATTEMPTS_MAX
 from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
 from dwd.features.runbooks.core.replies import settled
-from dwd.features.runbooks.fencing import FENCE_SECONDS, is_fenced
 from dwd.features.runbooks.journal import Journal, key_of, packed
 from dwd.features.runbooks.thread_pool import in_pool
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
@@ -38,6 +37,30 @@ from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
+VERSION = 19
+"""Before this, the earlier runner may have been of a release whose calls carry no fence."""
+FENCE_SECONDS = 10.0
+"""A run waits no longer for the shards, because it may be there to repair one."""
+_OUTSIDE_METADATA = (
+    "Admin/DeleteBucket",  # a worker completes a deletion that was begun
+    "Admin/SetWorker",
+    "AlertChannels/TestAlertChannels",
+    "Audit/",
+    "Compliance/RunSelfTests",
+    "Consensus/",
+    "Diagnosis/",
+    "Failovers/",
+    "Geo/",
+    "Healing/RetryRepairs",
+    "Regions/",
+    "RegionUpgrades/",
+    "Repositories/",
+    "Siem/TestSink",
+    "Sql/",
+)
+"""These may act on a node's memory, on Raft itself, on other regions or on other servers, which know no lease."""
+_VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
+"""In a `strong` bucket, other regions carry these out too."""
 V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
@@ -323,3 +346,12 @@ def _has_failed(entry: Entry) -> bool:
 def _or_again(task: Task, entry: Entry) -> Entry:
     again = entry.state is State.FAILED and len(entry.earlier) + 1 < task.step.attempts
     return replace(entry, state=State.RETRYING) if again else entry
+
+
+def is_fenced(context: RunbookContext, method: str) -> bool:
+    """Tells which late calls of a run's earlier runners are refused.
+
+    Returns whether the method changes things only by commands that carry the lease.
+    """
+    voted = method.startswith(_VOTED_ON) and context.meta.view.federation() is not None
+    return context.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import job_name
-from dwd.features.upgrade import notices
+from dwd.features.upgrade import node_upgrader
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.values import Phase, Upgrade
 from dwd.features.upgrade.rollout import Rollout
@@ -62,7 +62,7 @@ async def roll_back(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, 
     rollout = Rollout(context, job, upgrade, back=True, forced=forced)
     if trouble := await rollout.run():
         raise await stop(context, job, upgrade, trouble.reason)
-    await notices.withdraw(context, job)
+    await node_upgrader.withdraw(context, job)
     return await keep(context, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
 
 
@@ -79,7 +79,7 @@ async def stopping_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIt
 
 async def cancelled(context: UpgradeContext, job: RunningJob) -> None:
     """Leaves each node on its current release, and returns all nodes to service."""
-    await notices.withdraw(context, job, own=True)
+    await node_upgrader.withdraw(context, job, own=True)
     await _stop_if_held(context, job, f"job {job_name(job.id)} was cancelled")
 
 

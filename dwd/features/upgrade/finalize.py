@@ -25,9 +25,8 @@ from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec
-from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, MigrationEngine, estimate
+from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, ROWS_PER_SECOND, MigrationEngine, estimate
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
-from dwd.features.upgrade.migrations.walker import ROWS_PER_SECOND
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
 from dwd.meta.core.versions import AUTOMATIC

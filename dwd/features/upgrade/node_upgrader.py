@@ -5,6 +5,15 @@ takes over finds every node that may be out of service, and finishes those befor
 
 Hazard: the switch request carries no lease. The lease is checked just before the request is sent, and a rollback
 rechecks every node at the end. A runner that freezes between check and request can still restart one node late.
+
+Two notices tell the cluster that a node is about to restart. Every release heeds them.
+
+    failover      it is not ready, leads nothing, and ends connections after their next answer; it refuses no client
+    maintenance   what it holds is not rebuilt elsewhere, and its alerts are muted
+
+Invariants:
+* The notices run out by themselves, so an upgrade that is abandoned leaves none behind.
+* The notice of an operator is neither replaced nor withdrawn.
 """
 
 from __future__ import annotations
@@ -13,19 +22,23 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from dwd.base.errors import DwError
-from dwd.base.ids import GroupId
+from dwd.base.errors import Conflict, DwError
+from dwd.base.ids import GroupId, NodeId
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
-from dwd.features.upgrade import notices
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot, not_caught_up, not_redundant
 from dwd.features.upgrade.core.values import Method, NodeUpgrade, Stage, Upgrade
+from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
+NOTICE_SECONDS = 900
+BY = "the upgrade"
+_KINDS = (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER)
 PATIENCE_SECONDS = 420.0
 """A stage fails after this long without progress. It covers a drain and the supervisor's start timeout."""
 CRASHES_MAX = 3
@@ -130,7 +143,7 @@ class NodeUpgrader:
     async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
         names = [one.node for one in passages if one.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
-        await notices.announce(self._context, self._job, going, self.release)
+        await announce(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
             noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
             await self._job.report(blocker=f"leaderships and clients leave {first_few(names)}")
@@ -206,7 +219,7 @@ class NodeUpgrader:
             )
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
-            await notices.withdraw(self._context, self._job, node=node.row.node)
+            await withdraw(self._context, self._job, node=node.row.node)
             return await self._enter(passage, Stage.HEALING)
         return await self._enter(passage, Stage.DONE)
 
@@ -249,3 +262,27 @@ def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
 
 def _entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
     return sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items()) if node.answers else None
+
+
+async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
+    """The only node of a cluster has nobody to fail over to."""
+    topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
+    notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"it changes to {release}", asked_ms=now_ms)
+    for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
+        others = {node for node, one in absences(topology, kind).items() if one.notice.by != BY and one.holds(now_ms)}
+        for node in nodes:
+            if node not in others:
+                await job.control(announcement(kind, node, notice))
+
+
+async def withdraw(context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
+    """Withdraws the notices about one node, or about all. With `own`, those of other jobs stay."""
+    topology = await context.meta.read(GetTopology(), deadline=context.deadline())
+    for kind in reversed(_KINDS):
+        for one in absences(topology, kind).values():
+            if one.notice.by == BY and node in {None, one.node} and (one.notice.job == job.id or not own):
+                try:
+                    await job.control(one.withdrawal())
+                except Conflict as error:
+                    if error.code != "meta.setting_changed":  # it has run out, or somebody has replaced it
+                        raise

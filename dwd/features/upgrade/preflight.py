@@ -23,10 +23,9 @@ from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.diagnosis.core.machine import Disk
 from dwd.features.slo.reader import SloReader
-from dwd.features.upgrade.core import candidate
+from dwd.features.upgrade.core import preflight
 from dwd.features.upgrade.core import preflight as checks
-from dwd.features.upgrade.core.candidate import NodeInspection
-from dwd.features.upgrade.core.preflight import Check, Credential, Daemon
+from dwd.features.upgrade.core.preflight import Check, Credential, Daemon, NodeInspection
 from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpec
 from dwd.features.upgrade.ports import Switcher
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
@@ -110,9 +109,9 @@ class Preflight:
         daemons, _ = await self._vitals.status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
-            candidate.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
-            candidate.installed(target, sites),
-            candidate.configuration(target, sites),
+            preflight.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
+            preflight.installed(target, sites),
+            preflight.configuration(target, sites),
         ]
 
 

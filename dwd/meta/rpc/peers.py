@@ -6,7 +6,7 @@ Invariant: a request that left and got no answer is OutcomeUnknown for a proposa
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
@@ -20,17 +20,17 @@ from dwd.base.ids import GroupId, NodeId, hex_id
 from dwd.meta import codec
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
-from dwd.meta.rpc.silence import Silence
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.client import Pending
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.net.rpc.exchange.links import Links
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
-from dwd.raft.rpc.gaps import Gaps
+from dwd.raft.rpc.silence import Gaps
 from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
+SILENT_SECONDS = 1.0
 A = TypeVar("A")
 
 LOOK_SECONDS = 0.1
@@ -154,3 +154,44 @@ def _unanswered(asked: _Asked, why: DwError) -> DwError:
 
 def _failed(name: str, error: BaseException) -> None:
     _log.error("link to a peer failed", task=name, error=repr(error))
+
+
+class Silence:
+    """Tells a node that is silent about a group from one that is slow, so that a paused leader is left within a second.
+
+    A group is silent at a peer when its oldest request has waited for `SILENT_SECONDS` and not one answer about the
+    group came in that time; a slow peer still answers some. Its requests are given up then, and until an answer
+    comes only one at a time is tried: others are refused before they are sent, so whoever asks turns to another node
+    at once.
+
+    Hazard: a peer may have carried out what was given up: a proposal's outcome is unknown, and its session keeps a
+    second one from taking effect.
+
+    The groups that one peer is silent about. Times are seconds of one monotonic clock.
+    """
+
+    def __init__(self) -> None:
+        self._heard: dict[GroupId, float] = {}
+        self._silent: set[GroupId] = set()
+
+    def heard(self, group: GroupId, now: float) -> None:
+        """Note that an answer about the group came."""
+        self._heard[group] = now
+        self._silent.discard(group)
+
+    def over(self) -> None:
+        """Note that an answer came to what was given up: the peer is slow, and not silent."""
+        self._silent.clear()
+
+    def includes(self, group: GroupId) -> bool:
+        """Whether the peer is silent about the group."""
+        return group in self._silent
+
+    def fallen(self, waiting: Iterable[tuple[GroupId, float]], now: float) -> set[GroupId]:
+        """Return the groups that are silent now, given (group, since when) of all requests, the oldest first."""
+        oldest: dict[GroupId, float] = {}
+        for group, since in waiting:
+            oldest.setdefault(group, since)
+        fallen = {g for g, since in oldest.items() if now - max(since, self._heard.get(g, since)) >= SILENT_SECONDS}
+        self._silent |= fallen
+        return fallen

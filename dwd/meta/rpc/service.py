@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
+import functools
+import types
+import typing
 from collections.abc import Sequence
+from enum import Enum
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -12,12 +17,29 @@ import structlog
 
 from dwd.base import wire
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, PermissionDenied
-from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
+from dwd.base.errors import (
+    Busy,
+    Corrupt,
+    DwError,
+    InvalidArgument,
+    InvariantViolation,
+    OutcomeUnknown,
+    PermissionDenied,
+    VersionRefused,
+)
+from dwd.base.ids import AUDIT_GROUP, GroupId, LogIndex, NodeId, ReplicaId, group_kind
+from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.units import KIB, MIB
 from dwd.meta import codec
-from dwd.meta.admission import check_proposal
+from dwd.meta.codec import decode_envelope
+from dwd.meta.core.apply import Checkpoint, RegisterSession
+from dwd.meta.core.audit.commands import TrailCommand
+from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, SetVersion
 from dwd.meta.core.outcome import encode_outcome
+from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.tx import INTEGER_MAX, INTEGER_MIN
+from dwd.meta.core.versions import NEWEST
 from dwd.meta.leaderships import LeadingHost, leading_here
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.leaderships import encode_leading
@@ -28,8 +50,8 @@ from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.exchange.server import ServerStream
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
-from dwd.raft.rpc.gaps import Gaps
 from dwd.raft.rpc.service import caller_node
+from dwd.raft.rpc.silence import Gaps
 from dwd.runtime.observability.tracing import Recording
 from dwd.runtime.tasks import Tasks
 
@@ -43,6 +65,13 @@ ASIDE_BYTES = 128 * KIB
 
 _Stream: TypeAlias = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
 _log = structlog.get_logger("dwd.meta")
+_EITHER: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion, LowerVersion, MigrateRows})
+_BY_KIND: dict[str, frozenset[type[Any]]] = {
+    "control": _EITHER | frozenset(typing.get_args(ControlCommand)),
+    "shard": _EITHER | frozenset(typing.get_args(ShardCommand)),
+    "audit": _EITHER | frozenset(typing.get_args(TrailCommand)),
+}
+_NO_NUMBERS = frozenset({str, bytes, bool, types.NoneType, Ellipsis})
 
 
 class MetaService(meta_pb2_grpc.MetaServicer):
@@ -180,3 +209,59 @@ def _unexpected(request: meta_pb2.Request, error: Exception) -> DwError:
 
 def _failed(name: str, error: BaseException) -> None:
     _log.error("exchange with a peer failed", task=name, error=repr(error))
+
+
+def check_proposal(group: GroupId, payload: bytes) -> None:
+    """Whether a proposal of another node may go into a group's log, judged while it can still be refused.
+
+    What is in the log must be carried out by every replica, and what cannot be (bytes that are no command, a command of
+    another kind of group, numbers no database holds) would end the group on all of them at once. What a command may
+    or may not do is not judged here: that depends on the state it meets.
+
+    Raises InvalidArgument, VersionRefused.
+    """
+    if len(payload) > COMMAND_BYTES_MAX:
+        raise InvalidArgument("meta.command_too_large", f"a command has at most {COMMAND_BYTES_MAX} bytes")
+    try:
+        envelope = decode_envelope(payload)
+    except (Corrupt, ValueError) as error:
+        raise InvalidArgument("meta.command_malformed", f"a proposal is no command: {error}") from error
+    if not 0 < envelope.version <= NEWEST:
+        raise VersionRefused("meta.command_version", f"a command of version {envelope.version}, known: {NEWEST}")
+    command = envelope.command
+    if type(command) not in _BY_KIND[group_kind(group)] or (group == AUDIT_GROUP and envelope.once is not None):
+        raise InvalidArgument("meta.wrong_group", f"{type(command).__name__} is no command of group {group}")
+    if isinstance(command, SetVersion) and command.version > NEWEST:
+        raise VersionRefused("meta.version_newer", f"version {command.version} is not known here, but 1 to {NEWEST}")
+    if not (_storable(envelope) and envelope.session > 0 and envelope.lowest <= envelope.sequence):
+        raise InvalidArgument("meta.command_malformed", f"{type(command).__name__} holds numbers that mean nothing")
+
+
+def _storable(value: Any) -> bool:
+    """Whether a database can hold every number in it."""
+    if isinstance(value, int):
+        return INTEGER_MIN <= value <= INTEGER_MAX
+    parts = value if isinstance(value, tuple) else [getattr(value, name) for name in _numbered(value.__class__)]
+    for part in parts:  # noqa: SIM110 - a loop takes half the time, and every commit pays it
+        if not _storable(part):
+            return False
+    return True
+
+
+@functools.cache
+def _numbered(kind: type[Any]) -> tuple[str, ...]:
+    """The fields of a type that may hold numbers: looked up once, as most fields are text and bytes."""
+    if not dataclasses.is_dataclass(kind):
+        return ()
+    hints = typing.get_type_hints(kind)
+    return tuple(field.name for field in dataclasses.fields(kind) if _may_hold_numbers(hints[field.name]))
+
+
+def _may_hold_numbers(hint: Any) -> bool:
+    hint = getattr(hint, "__supertype__", hint)
+    if hint in _NO_NUMBERS or (isinstance(hint, type) and issubclass(hint, Enum)):
+        return False
+    if isinstance(hint, type) and dataclasses.is_dataclass(hint):
+        return bool(_numbered(hint))
+    inner = typing.get_args(hint)
+    return any(map(_may_hold_numbers, inner)) if inner else True

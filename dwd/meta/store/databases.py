@@ -6,22 +6,32 @@ import asyncio
 import re
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, hex_id
+import apsw
+
+from dwd.base.errors import InvariantViolation, Unavailable
+from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, hex_id
+from dwd.meta.core import versioning
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.migrations.commands import SetVersion
+from dwd.meta.core.shard.resharding import merge, split
+from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
-from dwd.meta.store import children
+from dwd.meta.store import database
+from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
 from dwd.meta.store.reader import THREADS, Readers
+from dwd.meta.store.state_hash import StateHasher
+from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.ports import StateMachine
 from dwd.runtime.files import Files
@@ -33,6 +43,7 @@ READERS_MAX = 64
 _FOLDER = re.compile(r"group-([0-9a-f]{16})")
 
 OnChanged = Callable[[frozenset[Part]], None]
+_FIRST_TERM = Term(1)
 
 
 class Readable(Protocol):
@@ -117,7 +128,7 @@ class Databases:
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
         """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""
-        first = children.make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
+        first = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
         generations = Generations(folder_of(self._root, child), self._files)
         path = generations.prepare()
         self._files.rename(copies[0], path)
@@ -213,3 +224,85 @@ def stored_groups(files: Files, root: Path) -> set[GroupId]:
 def folder_of(root: Path, group: GroupId) -> Path:
     """Returns where the generations of a group lie."""
     return root / f"group-{hex_id(group)}"
+
+
+def make_child(
+    copies: Sequence[Path], resharding: Resharding, child: GroupId, *, vfs: str, versions: Versions
+) -> SnapshotMeta:
+    """Makes the database of a child out of copies of its closed parents.
+
+    A child begins behind the last entry that changed a parent, so the log indexes and stamps of a key go on rising.
+
+    Invariant: all that the child begins with follows from the parents' rows. It does not depend on how far a
+    replica's log has gone on since, so every replica makes the same database.
+
+    Turns the first copy into the child, and returns where it stands. Raises NoSpace, Corrupt, StorageFailed.
+    """
+    with translated("making a new shard"), ExitStack() as stack:
+        parents = [stack.enter_context(closing(database.connect(path, vfs=vfs))) for path in copies]
+        ends = [_end_of(parent, resharding) for parent in parents]
+        first = SnapshotMeta(
+            index=LogIndex(max(end.index for end in ends) + 1),
+            term=_FIRST_TERM,
+            stamp=Stamp(max(end.stamp for end in ends) + 1),
+            configuration=ends[0].configuration,
+        )
+        if len(parents) == 1:
+            _split(parents[0], resharding, child, first)
+        else:
+            _level(parents, versions, At(index=first.index, stamp=first.stamp))
+            first = _merge(parents[0], parents[1], copies[1], resharding, first)
+        parents[0].wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+    return first
+
+
+def _end_of(parent: apsw.Connection, resharding: Resharding) -> SnapshotMeta:
+    row = SqliteTx(parent).row(
+        "SELECT log_index, stamp, configuration FROM closing WHERE resharding = ?", (resharding.id,)
+    )
+    if row is None:
+        raise InvariantViolation("a child is made of a shard that is not closed for it", resharding=resharding.id)
+    return SnapshotMeta(index=row[0], term=_FIRST_TERM, stamp=row[1], configuration=decode_configuration(row[2]))
+
+
+def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first: SnapshotMeta) -> None:
+    """The sums of the parent's state hash go on: no row is read for them."""
+    left = child == resharding.id
+    bounds = Bounds(resharding.start, resharding.cut) if left else Bounds(resharding.cut, resharding.end)
+    keeper = StateHasher(copy, group=resharding.parents[0])
+    keeper.load(database.read_position(copy), version=database.read_version(copy))
+    with copy:
+        split.become_child(SqliteTx(copy), bounds, resharding.cut)
+        _begin_as(copy, child, first)
+        keeper.hand_to(child)
+        keeper.store(first)
+
+
+def _level(parents: Sequence[apsw.Connection], versions: Versions, at: At) -> None:
+    """A change of version may have reached only one parent before both closed. The other one catches up here."""
+    lower, higher = sorted(parents, key=database.read_version)
+    with lower:
+        for version in range(database.read_version(lower), database.read_version(higher)):
+            versioning.apply(SqliteTx(lower), versions, version, SetVersion(version=version + 1), at)
+
+
+def _merge(
+    left: apsw.Connection, right: apsw.Connection, right_path: Path, resharding: Resharding, after: SnapshotMeta
+) -> SnapshotMeta:
+    at = At(index=after.index, stamp=after.stamp)
+    with left, right:
+        merge.prepare(SqliteTx(left), SqliteTx(right), at)
+    right.close()
+    left.execute("ATTACH ? AS other", (str(right_path),))
+    with left:
+        index = merge.absorb(SqliteTx(left), Bounds(resharding.start, resharding.end), resharding.cut, at)
+        first = SnapshotMeta(index=index, term=after.term, stamp=after.stamp, configuration=after.configuration)
+        _begin_as(left, GroupId(resharding.id), first)
+        left.execute("DELETE FROM main.state_hash")  # whoever opens the database makes it from the rows
+    left.execute("DETACH other")
+    return first
+
+
+def _begin_as(copy: apsw.Connection, child: GroupId, first: SnapshotMeta) -> None:
+    copy.execute("UPDATE main.position SET group_id = ?; DELETE FROM main.checkpoints", (child,))
+    database.write_position(copy, first)

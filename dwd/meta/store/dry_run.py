@@ -14,7 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.migrations import Scope
 from dwd.meta.core import versioning
 from dwd.meta.core.migrations import applied_table
-from dwd.meta.core.migrations.stepper import Stepper
+from dwd.meta.core.migrations.steps import Stepper
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import Versions

@@ -14,8 +14,7 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
-from dwd.net.discovery.core.hints import Hint
-from dwd.net.discovery.core.rounds import Candidate, places, turn
+from dwd.net.discovery.core.hints import Candidate, Hint, places, turn
 from dwd.net.discovery.ports import Gossip, GossipReply
 from dwd.net.discovery.table import AddressTable
 from dwd.runtime.worker import Progress

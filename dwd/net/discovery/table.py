@@ -1,21 +1,32 @@
-"""Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts."""
+"""Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts.
+
+A file keeps what this node told of itself, and hints that the control group does not confirm.
+
+    identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
+
+A damaged or missing file costs time, not safety: incarnations begin at the clock then, and others are asked again.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Any
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.base.ids import NodeId, hex_id
-from dwd.net.discovery import store
-from dwd.net.discovery.core.hints import Hint, Hints, next_own, outbid
+from dwd.base.frozen import frozen
+from dwd.base.ids import NodeId, hex_id, parse_hex_id
+from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint, Hints, next_own, outbid
 from dwd.net.discovery.ports import GossipReply
 from dwd.runtime.files import Files
 
+HINTS_MAX = 1_000
+"""As many nodes as a cluster may have."""
 HEARD_MAX = 256
 """The most hints in one reply. If there are more, each reply continues where the last one ended."""
 _log = structlog.get_logger("dwd.addresses")
@@ -29,7 +40,7 @@ class AddressTable:
         self._files = files
         self._path = path
         self._clock = clock
-        remembered = store.load(files, path, node)
+        remembered = load(files, path, node)
         self._previous = remembered.own
         self.own: Hint | None = None
         """The hint that this node announces, or None until it listens."""
@@ -75,12 +86,55 @@ class AddressTable:
 
     async def keep(self) -> None:
         """Saves any changes. If the write fails, they are only forgotten at a restart."""
-        present = store.Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
+        present = Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
         if present == self._written:
             return
         try:
-            await asyncio.to_thread(store.save, self._files, self._path, present.own, present.hints)
+            await asyncio.to_thread(save, self._files, self._path, present.own, present.hints)
         except DwError as error:
             _log.warning("addresses are not written down", error=error.message)
             return
         self._written = present
+
+
+@frozen
+class Remembered:
+    own: Hint | None
+    hints: tuple[Hint, ...]
+
+
+def load(files: Files, path: Path, own: NodeId) -> Remembered:
+    """Reads what was remembered; nothing where there is no file, or none that can be read."""
+    try:
+        document = json.loads(files.read(path)) if files.exists(path) else {}
+        told = document.get("own")
+        return Remembered(
+            own=None if told is None else _hint(own, told),
+            hints=tuple(
+                _hint(NodeId(parse_hex_id(node)), one)
+                for node, one in list(document.get("hints", {}).items())[:HINTS_MAX]
+            ),
+        )
+    except (ValueError, KeyError, TypeError, AttributeError, DwError):
+        return Remembered(own=None, hints=())
+
+
+def save(files: Files, path: Path, own: Hint | None, hints: Iterable[Hint]) -> None:
+    """Durable when this returns. Raises StorageFailed."""
+    content = {
+        "own": None if own is None else _document(own),
+        "hints": {hex_id(hint.node): _document(hint) for hint in hints},
+    }
+    files.make_directory(path.parent)
+    files.write_durably(path, json.dumps(content, indent=2).encode() + b"\n")
+
+
+def _document(hint: Hint) -> dict[str, Any]:
+    return {"address": hint.address, "incarnation": hint.incarnation}
+
+
+def _hint(node: NodeId, document: Any) -> Hint:
+    incarnation = int(document["incarnation"])
+    if not 0 < incarnation <= INCARNATION_MAX:
+        raise ValueError("no incarnation")
+    return Hint(node=node, address=str(document["address"]), incarnation=incarnation)

@@ -1,22 +1,33 @@
 """Changing who is a member.
 
 A configuration is in force as soon as it is appended. Any majority of the one before and any of the one after share a
-member, since they differ in one voter at most or one of them is joint (`joint.py`). That holds only if the one before
+member, since they differ in one voter at most or one of them is joint. That holds only if the one before
 is settled: a leader takes a change only when an entry of its own term is committed, no change is in flight and no joint
 configuration is to be left.
 
 Source: Ongaro's thesis, 4.1-4.4; the first condition was missing there: D. Ongaro, "bug in single-server membership
 changes", raft-dev mailing list, 2015-07-10. Learners and catching up: thesis 4.2.1; a leader that is no member of what
 it committed: thesis 4.2.2.
+
+More than one voter changes at once through a joint configuration, which is the old and the new one together.
+While it is in force neither can decide without the other, so there is no moment at which two majorities could. The
+leader enters it with one entry and, once that is committed, leaves it with another by itself; whoever leads by then
+does. Learners take part in no decision: they come and go at once.
+
+Source: Ongaro & Ousterhout 2014, section 6 and figure 11; Ongaro's thesis 4.3. That a single voter needs no joint
+configuration: thesis 4.1.
 """
 
 from __future__ import annotations
 
-from dwd.base.errors import Busy, Conflict, DwError, SafetyRefused
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import assert_never
+
+from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_of
-from dwd.raft.core import joint, relay
-from dwd.raft.core.changes import changed
-from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
+from dwd.raft.core import relay
+from dwd.raft.core.configuration_codec import MEMBERS_MAX, MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
 from dwd.raft.core.configurations import halves_of
 from dwd.raft.core.effects import Accepted
 from dwd.raft.core.log_view import entry_bytes
@@ -25,14 +36,20 @@ from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import (
+    NO_REPLICA,
+    ChangeKind,
     Configuration,
     ConfigurationChange,
     Entry,
     EntryKind,
     JointChange,
+    Member,
+    MemberRole,
     ProposalId,
     Role,
 )
+
+PRIORITY_MAX = 2**32 - 1
 
 
 def propose_configuration(
@@ -49,7 +66,7 @@ def propose_configuration(
 
 def leave_joint(state: State) -> None:
     """Go on to the new configuration: the joint one in force is committed."""
-    _append(state, joint.left(state.configuration), state.log.last_stamp + 1)
+    _append(state, left(state.configuration), state.log.last_stamp + 1)
 
 
 def _append(state: State, configuration: Configuration, stamp: int) -> Entry:
@@ -81,7 +98,7 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
     wanted = changed(
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
     )
-    configuration = joint.between(state.configuration, wanted)
+    configuration = between(state.configuration, wanted)
     if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
         raise SafetyRefused(
             "raft.members_full",
@@ -122,3 +139,136 @@ def is_caught_up(state: State, replica: ReplicaId) -> bool:
             progress.match if progress.answers(state.options) and progress.state is ProgressState.REPLICATE else None
         )
     return match is not None and match + state.options.caught_up_entries >= state.commit and match >= state.term_start
+
+
+def between(old: Configuration, new: Configuration) -> Configuration:
+    """Return what to put into the log to get from `old` to `new`: `new` itself if they differ in one voter at most."""
+    before, after = _voters(old), _voters(new)
+    if len(before ^ after) <= 1:
+        return new
+    staying = {member.replica for member in new.members}
+    gone = [member for member in old.members if member.replica in before and member.replica not in staying]
+    return Configuration(
+        members=tuple(sorted((*new.members, *gone), key=lambda m: m.replica)),
+        outgoing=tuple(sorted(before)),
+        leaving=tuple(sorted(member.replica for member in gone)),
+    )
+
+
+def left(joint: Configuration) -> Configuration:
+    """Return the new configuration alone, without the old one."""
+    members = tuple(m for m in joint.members if m.replica not in joint.leaving)
+    return replace(joint, members=members, outgoing=(), leaving=())
+
+
+def _voters(configuration: Configuration) -> set[ReplicaId]:
+    return {member.replica for member in configuration.voters()}
+
+
+def changed(
+    present: Configuration,
+    changes: Iterable[ConfigurationChange],
+    *,
+    leader: ReplicaId,
+    caught_up: Callable[[ReplicaId], bool],
+) -> Configuration:
+    """What one configuration change makes of a configuration. Pure; whether now is the time for it is not judged here.
+
+    Source: Ongaro's thesis 4.1, 4.2.1 (learners catch up first).
+
+    Apply `changes` to `present`. Raises the reason why they cannot be: AlreadyExists, InvalidArgument, NotFound,
+    SafetyRefused.
+    """
+    members = present.members
+    for change in changes:
+        members = tuple(_step(Configuration(members=members), change, leader, caught_up))
+    if not any(m.role is MemberRole.VOTER and m.priority > 0 for m in members):
+        raise SafetyRefused("raft.last_voter", "the group would have no voter left that can lead")
+    if len(members) > MEMBERS_MAX:
+        raise InvalidArgument("raft.members_full", f"a group has at most {MEMBERS_MAX} members")
+    return Configuration(members=tuple(sorted(members, key=lambda m: m.replica)))
+
+
+def _step(
+    present: Configuration, change: ConfigurationChange, leader: ReplicaId, caught_up: Callable[[ReplicaId], bool]
+) -> list[Member]:
+    kind, member = change.kind, change.member
+    match kind:
+        case ChangeKind.ADD_LEARNER | ChangeKind.ADD_WITNESS:
+            role = MemberRole.LEARNER if kind is ChangeKind.ADD_LEARNER else MemberRole.WITNESS
+            return [*present.members, _newcomer(present, member, role)]
+        case ChangeKind.PROMOTE:
+            return _promoted(present, member.replica, caught_up)
+        case ChangeKind.DEMOTE:
+            return _demoted(present, member.replica)
+        case ChangeKind.REMOVE:
+            known = _known(present, member.replica)
+            return [m for m in present.members if m is not known]
+        case ChangeKind.REPLACE_LOST:
+            return _replaced(present, member, leader)
+        case ChangeKind.SET_PRIORITY:
+            known = _known(present, member.replica)
+            _check_priority(member)
+            return _with(present, replace(known, priority=member.priority))
+        case _:
+            assert_never(kind)
+
+
+def _newcomer(present: Configuration, member: Member, role: MemberRole) -> Member:
+    if present.find(member.replica) is not None or present.on_node(member.node) is not None:
+        raise AlreadyExists("raft.member_exists", "this node or replica is a member already")
+    return _fresh(member, role)
+
+
+def _fresh(member: Member, role: MemberRole) -> Member:
+    if member.replica == NO_REPLICA:
+        raise InvalidArgument("raft.replica_zero", "replica id 0 means none")
+    _check_priority(member)
+    return replace(member, role=role)
+
+
+def _check_priority(member: Member) -> None:
+    if not 0 <= member.priority <= PRIORITY_MAX:
+        raise InvalidArgument("raft.priority", f"a priority lies between 0 and {PRIORITY_MAX}")
+
+
+def _promoted(present: Configuration, replica: ReplicaId, caught_up: Callable[[ReplicaId], bool]) -> list[Member]:
+    known = _known(present, replica)
+    if known.role is not MemberRole.LEARNER:
+        raise AlreadyExists("raft.voter_exists", "this replica votes already")
+    if not caught_up(replica):
+        raise SafetyRefused("raft.not_caught_up", "this learner is too far behind to vote", hint="wait for it")
+    return _with(present, replace(known, role=MemberRole.VOTER))
+
+
+def _demoted(present: Configuration, replica: ReplicaId) -> list[Member]:
+    known = _known(present, replica)
+    if known.role is MemberRole.LEARNER:
+        raise AlreadyExists("raft.learner_exists", "this replica is a learner already")
+    if known.role is MemberRole.WITNESS:
+        raise InvalidArgument("raft.witness", "a witness holds no data to learn with", hint="remove it")
+    return _with(present, replace(known, role=MemberRole.LEARNER))
+
+
+def _replaced(present: Configuration, member: Member, leader: ReplicaId) -> list[Member]:
+    """Put the newcomer in as a learner; a witness, which has nothing to catch up with, is one again."""
+    lost = present.on_node(member.node)
+    if lost is None:
+        raise NotFound("raft.no_member", "this node has no replica of the group")
+    if present.find(member.replica) is not None:
+        raise AlreadyExists("raft.member_exists", "this replica is a member already")
+    if lost.replica == leader:
+        raise InvalidArgument("raft.not_lost", "the replica to be replaced leads the group")
+    role = MemberRole.WITNESS if lost.role is MemberRole.WITNESS else MemberRole.LEARNER
+    return [*(m for m in present.members if m is not lost), _fresh(member, role)]
+
+
+def _with(present: Configuration, member: Member) -> list[Member]:
+    return [member if m.replica == member.replica else m for m in present.members]
+
+
+def _known(configuration: Configuration, replica: ReplicaId) -> Member:
+    member = configuration.find(replica)
+    if member is None:
+        raise NotFound("raft.no_member", f"replica {replica:x} is not a member")
+    return member

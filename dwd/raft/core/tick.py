@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.raft.core import prefer, read, relay, thrift, transfer, witness
+from dwd.raft.core import read, relay, thrift, transfer, witness
 from dwd.raft.core.elect import become_follower, campaign, forget_leader, may_campaign
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.replicate import send_heartbeats
@@ -55,7 +55,7 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         if witness.stands_in(state):
             witness.hand_over(state)
         else:
-            prefer.hand_over(state)
+            transfer.hand_over(state)
         thrift.race(state)
         send_heartbeats(state)
     else:

@@ -6,16 +6,20 @@ Where nobody waits for the results - on followers, unless a read does - a batch 
 transaction for several commits, and none that competes with the log for the processor while a leader waits for that.
 Entries that the machine expects to be costly do not gather, as the next read would have to wait for all of them.
 Invariant: entries are applied in order, each once; results are reported in that order on the event loop.
+
+A bounded number of state machines have their files open, and the least recently used is closed first.
+A database that nobody touches costs a page cache and file handles, a few hundred KiB a group. Closing and opening are
+work on the machine's queue like any other, so a machine that is used again meanwhile simply reopens.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import structlog
 
@@ -23,7 +27,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
-from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.ports import CostlyEntries, StateMachine
 from dwd.raft.telemetry import APPLY_BATCH, APPLY_SECONDS, COMMITS
 from dwd.runtime.serial import Lane
@@ -221,3 +224,29 @@ class Applier:
     def _resume(self) -> None:
         self._pausing = False
         self._launch()
+
+
+class Evictable(Protocol):
+    def rest(self) -> None:
+        """Close the files after what is under way. Does not wait."""
+        ...
+
+
+class OpenMachines:
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._open: OrderedDict[int, Evictable] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def used(self, machine: Evictable) -> None:
+        """It is open from now on; the one that was not used for longest may have to close."""
+        self._open[id(machine)] = machine
+        self._open.move_to_end(id(machine))
+        while len(self._open) > self._limit:
+            _, oldest = self._open.popitem(last=False)
+            oldest.rest()
+
+    def closed(self, machine: Evictable) -> None:
+        self._open.pop(id(machine), None)

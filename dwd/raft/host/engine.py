@@ -22,10 +22,10 @@ from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Un
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
+from dwd.raft.host.context import NO_REPLICA_HERE, RejectionLog
 from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.hibernation import Hibernation
 from dwd.raft.host.persister import Persister
-from dwd.raft.host.rejections import NO_REPLICA_HERE, RejectionLog
 from dwd.raft.host.relays import vouched_for
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions

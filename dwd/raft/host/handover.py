@@ -1,5 +1,6 @@
-"""Waits for a leadership transfer. The caller learns the new leader, or that it timed out and this node still leads.
+"""Waits for a leadership transfer or a joint configuration to end.
 
+After a transfer the caller learns the new leader, or that it timed out and this node still leads.
 A leader whose process was paused knows of no responsive voter until the next heartbeat. So the target gets
 PATIENCE_TICKS to respond before the request is refused.
 
@@ -11,12 +12,12 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from dwd.base.errors import DeadlineExceeded, DwError, NotFound, SafetyRefused
+from dwd.base.errors import DeadlineExceeded, DwError, NotFound, OutcomeUnknown, SafetyRefused
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.base.units import counted
 from dwd.raft.core.node import Node
 from dwd.raft.core.status import NodeStatus
-from dwd.raft.core.types import NO_REPLICA, Role
+from dwd.raft.core.types import NO_REPLICA, Configuration, Role
 
 PATIENCE_TICKS = 10
 NOT_YET = frozenset({"raft.not_caught_up", "raft.no_heir"})
@@ -129,3 +130,42 @@ def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExce
         why = "the chosen voter has the whole log, but did not stand for election; its node may be overloaded"
     message, hint = f"nobody took leadership over in time: {why}", "see `dwctl why node/NAME`; or try another node"
     return DeadlineExceeded("raft.transfer_late", message, hint=hint, group=group)
+
+
+class JointWaits:
+    """Waiting for a joint configuration to be left: only then is a change of several voters complete.
+
+    The leader leaves it by itself (thesis 4.3), whoever leads by then; every replica sees it when it applies the entry.
+
+    Of one replica.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: list[tuple[float, asyncio.Future[Configuration]]] = []
+
+    def add(self, deadline: float, future: asyncio.Future[Configuration]) -> None:
+        self._waiting.append((deadline, future))
+
+    def applied(self, configuration: Configuration) -> None:
+        if configuration.is_joint or not self._waiting:
+            return
+        waiting, self._waiting = self._waiting, []
+        for _, future in waiting:
+            if not future.done():
+                future.set_result(configuration)
+
+    def overdue(self, now: float) -> None:
+        for deadline, future in self._waiting:
+            if deadline <= now and not future.done():
+                future.set_exception(
+                    OutcomeUnknown(
+                        "raft.outcome_unknown",
+                        "the group is on its way to the new configuration and will get there by itself",
+                        hint="look at its status",
+                    )
+                )
+        self._waiting = [waiting for waiting in self._waiting if not waiting[1].done()]
+
+    def close(self) -> None:
+        """The replica stops here; the group goes on."""
+        self.overdue(float("inf"))

@@ -23,7 +23,7 @@ from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange,
 from dwd.raft.host.clock_guard import ClockGuard
 from dwd.raft.host.clocks import ClockProbe, PeerClocks
 from dwd.raft.host.compaction import Compaction
-from dwd.raft.host.context import HostContext
+from dwd.raft.host.context import HostContext, RejectionLog
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.engine import Engine, stopped
 from dwd.raft.host.handler import PeerHandler
@@ -34,7 +34,6 @@ from dwd.raft.host.persister import Persister
 from dwd.raft.host.proposals import ProposalBody
 from dwd.raft.host.quarantine import Quarantines
 from dwd.raft.host.reads import BOOT_BITS
-from dwd.raft.host.rejections import RejectionLog
 from dwd.raft.host.replica import Replica, quarantined
 from dwd.raft.host.shutdown import hand_over_all
 from dwd.raft.host.slow_disk import SlowDisk

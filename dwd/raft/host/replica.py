@@ -20,15 +20,13 @@ from dwd.raft.core.messages import Heartbeat, ReadRequest, SnapshotOffer
 from dwd.raft.core.node import Node
 from dwd.raft.core.types import EMPTY_SNAPSHOT, NO_REPLICA, Configuration, Entry, EntryKind, Role, SnapshotMeta
 from dwd.raft.host.applier import Applier
-from dwd.raft.host.context import HostContext
-from dwd.raft.host.handover import Handover
+from dwd.raft.host.context import WRONG_NODE, HostContext
+from dwd.raft.host.handover import Handover, JointWaits
 from dwd.raft.host.installs import Installs
-from dwd.raft.host.joint_waits import JointWaits
 from dwd.raft.host.leadership import NO_NODE, Leadership
 from dwd.raft.host.log_work import LogWork
 from dwd.raft.host.proposals import Proposal, Proposals
 from dwd.raft.host.reads import Reads
-from dwd.raft.host.rejections import WRONG_NODE
 from dwd.raft.host.routes import Routes
 from dwd.raft.telemetry import LEADER_CHANGES, PROPOSALS, RESEEDED
 from dwd.raft.transport import Absence, Absent, Beat, Nap, NapReply, Pace, Parcel

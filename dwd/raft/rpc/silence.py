@@ -1,16 +1,25 @@
-"""Detects that a node's steady flow of frames has stopped, before its connection times out."""
+"""Watches the flow of frames from peers: detects that it has stopped, and asks for fewer and larger frames."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 
 from dwd.base.ids import NodeId
-from dwd.raft.rpc.gaps import Gaps
 
 LOOK_SECONDS = 0.25
 STEADY_LOOKS = 3
 SILENT_LOOKS = 2
+TURNS_A_FRAME = 4
+"""One more than gRPC needs, so that a queue which has formed shrinks."""
+LATE_SECONDS = 0.01
+GAP_MS_MIN, GAP_MS_MAX = 80, 400
+"""Below the first a node keeps up anyway. The second leaves room for two heartbeats in an election timeout."""
+OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
+"""A node that asks for such a gap counts as overloaded for so many looks, since some of its turns are still short."""
+HEARD_LOOKS = 6
+"""An overloaded node that sends no frame for so many looks may be dead."""
 
 
 class SilenceDetector:
@@ -51,3 +60,53 @@ class SilenceDetector:
             self._missed.remove(node)
             self._changed(node)
         self.heard.clear()
+
+
+class Gaps:
+    """Lets a busy node ask its peers for fewer and larger frames.
+
+    gRPC gives a stream one message in every few turns of the event loop, and buffers the rest without holding the
+    sender up. Where turns are long, as under large uploads, frames would queue without bound, and every answer would
+    come too late. So each frame says how long its sender takes to read one, and peers gather their messages for that
+    long.
+
+    `own_ms` is what this node asks for.
+    """
+
+    def __init__(self) -> None:
+        self.own_ms = 0
+        self.asked_ms: dict[NodeId, int] = {}
+        """What the last frame of each peer asked for."""
+        self._overloaded: dict[NodeId, int] = {}
+        self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
+
+    def seconds_for(self, node: NodeId) -> float:
+        """Returns the pause after a frame to the node."""
+        return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
+
+    def is_overloaded(self, node: NodeId) -> bool:
+        """Returns whether that node or this one is so slow that a silence between them says little about the link."""
+        return node in self._overloaded
+
+    def is_only_slow(self, node: NodeId) -> bool:
+        """Returns whether overload explains late answers of a node whose frames still arrive."""
+        return self.is_overloaded(node) and any(node in heard for heard in self._heard)
+
+    def look(self, heard: Iterable[NodeId] = ()) -> None:
+        """`heard` are the nodes that have sent a frame since the last look."""
+        self._heard.append(frozenset(heard))
+        self._overloaded = {node: left - 1 for node, left in self._overloaded.items() if left > 1}
+        for node, asked_ms in self.asked_ms.items():
+            if max(self.own_ms, asked_ms) >= OVERLOADED_MS:
+                self._overloaded[node] = OVERLOADED_LOOKS
+
+    async def measure(self, late_seconds: float) -> None:
+        """Times some turns of the loop, if a timer was so late that they may be long."""
+        if late_seconds < LATE_SECONDS and not self.own_ms:
+            return
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        for _ in range(TURNS_A_FRAME):
+            await asyncio.sleep(0)
+        gap_ms = max(int((loop.time() - began) * 1000), self.own_ms // 2)
+        self.own_ms = min(gap_ms, GAP_MS_MAX) if gap_ms >= GAP_MS_MIN else 0

@@ -6,15 +6,22 @@ more than HTTP/2 interleaving does. They open when there is something to say and
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from functools import partial
+from typing import Any
 
+import grpc
 import structlog
 
-from dwd.base.errors import InvariantViolation
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import GroupId, NodeId, hex_id
+from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.base.units import MIB
 from dwd.net.rpc.calls import translated
 from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.exchange.grpc_carriers import GrpcOneWay
+from dwd.net.rpc.exchange.sender import OneWaySender, SenderLimits
 from dwd.net.rpc.server import RpcServer
 from dwd.net.rpc.wire_versions import WIRE, WireVersions
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
@@ -22,10 +29,10 @@ from dwd.raft.core.messages import Append
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc import decode, encode
 from dwd.raft.rpc.encode import Encoder
-from dwd.raft.rpc.peer_stream import PeerStream
 from dwd.raft.rpc.service import RaftService
 from dwd.raft.rpc.silence import SilenceDetector
-from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
+from dwd.raft.telemetry import DROPPED
+from dwd.raft.transport import NODES, Beat, Parcel, SnapshotItem, SnapshotRequest, TransportHandler
 from dwd.runtime.tasks import Tasks
 
 _log = structlog.get_logger("dwd.raft")
@@ -33,6 +40,16 @@ _log = structlog.get_logger("dwd.raft")
 PEERS_MAX = 10_000
 TRANSFER_SECONDS_MAX = 24 * 3600.0
 """One stream of a snapshot; the receiver watches each chunk."""
+DELIVER = "/dwd.raft.v1.Raft/Deliver"
+LIMITS = SenderLimits()
+APPEND_BYTES_MAX = 2 * MIB
+"""An append takes entries until it holds 1 MiB; the last of them may be as large by itself."""
+PARCEL_BYTES = 64
+CONNECT_SECONDS = 2.0
+NEWS_SECONDS = 0.02
+
+if LIMITS.bundle_bytes + APPEND_BYTES_MAX > MESSAGE_BYTES_MAX:
+    raise InvariantViolation("a frame must fit one message, also when its last append exceeds it")
 
 
 class GrpcTransport:
@@ -127,3 +144,109 @@ class GrpcTransport:
 
 def _failed(name: str, error: BaseException) -> None:
     _log.error("a lane of the transport failed", task=name, exc_info=error)
+
+
+class PeerStream:
+    """Sends one kind of Raft message to one node: bounded, in order, and at most once, because Raft retransmits.
+
+    An empty Append carries only the commit index, which the next Append, heartbeat or read reply carries too. So it
+    waits `NEWS_SECONDS` for one of them to replace it. Under load this saves half of the messages of a commit.
+
+    Any frame shows that this node is alive. So a Beat that follows other messages waits to share a frame with the next
+    ones. If none come, the next Beat is sent instead.
+
+    Calls `on_broken` whenever the stream breaks or cannot be opened. The owner runs `run` as a task.
+    """
+
+    def __init__(
+        self,
+        node: NodeId,
+        name: str,
+        *,
+        channels: Channels,
+        encoder: Encoder,
+        versions: WireVersions,
+        on_broken: Callable[[NodeId], None],
+        pause: Callable[[], float] = float,
+    ) -> None:
+        self._node = node
+        self._name = name
+        self._channels = channels
+        self._versions = versions
+        self._on_broken = on_broken
+        self._channel: grpc.aio.Channel | None = None
+        self._sender: OneWaySender[tuple[GroupId, Parcel], bytes] = OneWaySender(
+            self._connect,
+            partial(encoder.frame, node),
+            moved=self._moved,
+            broken=self._broken,
+            pause=pause,
+            limits=LIMITS,
+        )
+        self._news: dict[GroupId, Append] = {}
+        self._beat: Beat | None = None
+        self._spoke = False
+        """Other parcels were sent since the last Beat."""
+
+    def announce(self) -> None:
+        """Sends a frame even if nothing is queued, to announce this node's recovery epoch."""
+        self._sender.urge()
+
+    def send(self, group: GroupId, parcels: Sequence[Parcel]) -> None:
+        for parcel in parcels:
+            size = PARCEL_BYTES
+            if isinstance(parcel, Beat):
+                self._beat, self._spoke = parcel if self._spoke else None, False
+                if self._beat is None:
+                    self._tell(group, parcel, size)
+                continue
+            if isinstance(parcel, Append):
+                if not parcel.entries:
+                    self._hold(group, parcel)
+                    continue
+                self._news.pop(group, None)
+                size += sum(len(entry.payload) + PARCEL_BYTES for entry in parcel.entries)
+            if self._beat is not None:
+                self._tell(NODES, self._beat, PARCEL_BYTES)
+            self._beat, self._spoke = None, True
+            self._tell(group, parcel, size)
+
+    @property
+    def queued(self) -> int:
+        """Parcels that wait to be sent."""
+        return self._sender.queued
+
+    async def run(self, tasks: Tasks) -> None:
+        """Keeps the stream open while there is something to send. Runs until it is cancelled."""
+        await self._sender.run(tasks)
+
+    def _tell(self, group: GroupId, parcel: Parcel, size: int) -> None:
+        if not self._sender.tell((group, parcel), size):
+            DROPPED.add(1, queue=self._name)
+
+    def _hold(self, group: GroupId, news: Append) -> None:
+        if not self._news:
+            asyncio.get_running_loop().call_later(NEWS_SECONDS, self._tell_news)
+        self._news[group] = news
+
+    def _tell_news(self) -> None:
+        news, self._news = self._news, {}
+        for group, append in news.items():
+            _ = self._sender.tell((group, append), PARCEL_BYTES)
+
+    async def _connect(self) -> GrpcOneWay[bytes]:
+        self._channel = self._channels.to(self._node, ChannelKind.URGENT)
+        method: Any = self._channel.stream_unary(DELIVER)
+        carrier: GrpcOneWay[bytes] = GrpcOneWay(method(metadata=(("lane", self._name), self._versions.metadata())))
+        await carrier.connected(CONNECT_SECONDS)
+        return carrier
+
+    def _moved(self) -> bool:
+        return self._channel is None or self._channels.moved(self._node, ChannelKind.URGENT, self._channel)
+
+    def _broken(self, reason: DwError, dropped: int) -> None:
+        _log.debug("stream broke", peer=hex_id(self._node), lane=self._name, error=repr(reason))
+        if dropped:
+            DROPPED.add(dropped, queue=self._name)
+        self._channels.suspect(self._node)
+        self._on_broken(self._node)

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import GroupId, NodeId
-from dwd.meta.rpc.silence import SILENT_SECONDS
+from dwd.meta.rpc.peers import SILENT_SECONDS
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc import options
 from dwd.net.rpc.exchange import links

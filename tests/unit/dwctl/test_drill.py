@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.formats.signed_reports import FORMS
 from dwd.features.drills.core.report import Check, Event, Figure, Report, judged
-from dwd.features.drills.reports.signing import signed
+from dwd.features.drills.reports.sheet import signed
 from dwd.pb.admin.v1 import drills_pb2, jobs_pb2
 from tests.unit.dwctl.conftest import Node, Ran
 

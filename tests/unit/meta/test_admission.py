@@ -8,13 +8,13 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, GroupId, ShardEpoch
-from dwd.meta.admission import check_proposal
 from dwd.meta.codec import decode_envelope, encode_envelope
 from dwd.meta.core.apply import Envelope
 from dwd.meta.core.control.commands import SetShardMap
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.shard.commands import Precondition, PutObject
 from dwd.meta.core.tx import INTEGER_MAX
+from dwd.meta.rpc.service import check_proposal
 
 SHARD = GroupId(int(CONTROL_GROUP) + 1)
 

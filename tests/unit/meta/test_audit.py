@@ -16,7 +16,6 @@ from dwd.base.formats.audit.events import TEXT_FIELDS, encode_event
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.base.units import HOUR_MS
-from dwd.meta.admission import check_proposal
 from dwd.meta.core.audit import apply, read
 from dwd.meta.core.audit.chunks import unpack_records
 from dwd.meta.core.audit.commands import (
@@ -30,6 +29,7 @@ from dwd.meta.core.audit.commands import (
 )
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.shard.commands import DeleteObject
+from dwd.meta.rpc.service import check_proposal
 from tests.fakes.audit_nodes import act
 from tests.fakes.memory_audit_log import tree_root
 from tests.fakes.meta_group import ONE_SHARD, SHARD, Group

@@ -23,7 +23,6 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Stamp
 from dwd.base.units import MIB
-from dwd.meta.admission import check_proposal
 from dwd.meta.codec import decode_envelope, encode_envelope, encode_question
 from dwd.meta.core.apply import Envelope
 from dwd.meta.core.control.commands import RemoveNode
@@ -33,9 +32,8 @@ from dwd.meta.core.shard.commands import DeleteObject, TrimTombstones
 from dwd.meta.core.shard.queries import HeadObject, ObjectAnswer
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.rpc.leaderships import GrpcLeaderships
-from dwd.meta.rpc.peers import GrpcPeers
-from dwd.meta.rpc.service import ASIDE_BYTES, MetaService
-from dwd.meta.rpc.silence import SILENT_SECONDS
+from dwd.meta.rpc.peers import SILENT_SECONDS, GrpcPeers
+from dwd.meta.rpc.service import ASIDE_BYTES, MetaService, check_proposal
 from dwd.meta.state_check import StateChecker
 from dwd.net.pki.authority import create_authority
 from dwd.net.pki.credentials import Credential, request_certificate
@@ -45,7 +43,7 @@ from dwd.net.rpc.exchange.core.server import ServerLimits
 from dwd.net.rpc.server import RpcServer
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from dwd.raft.rpc.gaps import HEARD_LOOKS, OVERLOADED_MS, Gaps
+from dwd.raft.rpc.silence import HEARD_LOOKS, OVERLOADED_MS, Gaps
 from dwd.runtime.clock import SystemClock
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.waiting import until

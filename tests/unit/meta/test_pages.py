@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.ids import Stamp
 from dwd.base.versions import Versioning
-from dwd.meta.core.shard import read_aging, read_objects, read_uploads, read_versions
+from dwd.meta.core.shard import read_aging, read_objects, read_uploads
 from dwd.meta.core.shard.commands import AgedVersions, CreateUpload
 from dwd.meta.core.shard.queries import ListObjects, ListUploads, ListVersions
 from tests.fakes.meta_group import Group
@@ -58,7 +58,7 @@ def aged(shard: Group, after: Any) -> tuple[list[str], Any]:
 def test_page_ends_when_it_grows_too_long(
     shard: Group, monkeypatch: pytest.MonkeyPatch, ask: Callable[[Group, Any], tuple[list[str], Any]], versioning: Any
 ) -> None:
-    for module in (read_aging, read_objects, read_uploads, read_versions):
+    for module in (read_aging, read_objects, read_uploads, read_objects):
         monkeypatch.setattr(module, "PAGE_BYTES_MAX", 2_500)
     for number, key in enumerate(KEYS):
         shard.send(put(key, headers=HEADERS, versioning=versioning))

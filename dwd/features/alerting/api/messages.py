@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dwd.base.work import Work, collect
 from dwd.features.alerting.core.matchers import all_match
 from dwd.features.alerting.core.rule import Rule
-from dwd.features.alerting.engine.core import events, messages, outbox, policies
+from dwd.features.alerting.engine.core import events, outbox, policies
 from dwd.features.alerting.engine.core.overrides import tuned
 from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import Alert, Delivery, Policy, Silence, State
@@ -23,9 +23,7 @@ def alert_infos(snapshot: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[p
     def made() -> Iterator[pb.AlertInfo]:
         for alert in alerts:
             is_outage = alert.state is State.FIRING and not alert.number
-            key = (
-                messages.dedup_key(snapshot.config.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
-            )
+            key = outbox.dedup_key(snapshot.config.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
             yield _alert_info(snapshot, alert, key)
 
     return collect(made(), PIECE)

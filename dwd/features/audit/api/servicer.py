@@ -1,32 +1,41 @@
-"""The Audit service: messages in, messages out. The work stands in `dwd.features.audit.retention`."""
+"""The Audit service, with its messages and filters. The work stands in `dwd.features.audit.retention`."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import ipaddress
+from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 
 import grpc
 
+from dwd.api.admin.filters import bucket_filter, caller_filter, no_match, unknown
+from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.s3.core.routing import Operation
 from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
+from dwd.base.formats.audit.events import TEXT_FIELDS, Kind, Outcome, split_event
+from dwd.base.ids import hex_id
 from dwd.base.remarks import kept_remark
-from dwd.features.audit.api.filters import AuditFilters
-from dwd.features.audit.api.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
+from dwd.base.units import MIB, UNIX_MS_MAX
+from dwd.base.work import Work
 from dwd.features.audit.api.restart import restart_audit_log
+from dwd.features.audit.recording.core.queries import MATCHED, Page, Query
 from dwd.features.audit.recording.quota import shortages
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.archive import ArchiveState
 from dwd.features.audit.retention.exports import Form, export
-from dwd.features.audit.retention.full_log import PAGE_RECORDS
+from dwd.features.audit.retention.full_log import PAGE_RECORDS, FullLog
 from dwd.features.audit.retention.proofs import prove
+from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
 from dwd.net.middleware.current import changed
+from dwd.net.middleware.request import Interface
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from dwd.pb.admin.v1 import audit_pb2_grpc
@@ -37,6 +46,23 @@ LIST_DEFAULT = 100
 FOLLOW_SECONDS = 0.5
 ROOTS_A_MESSAGE = 1_000
 REASON_CHARACTERS_MAX = 500
+PAGE_BYTES_MAX = MIB
+OWN_ACTIONS = frozenset(
+    f"{source}:{name}"
+    for source, names in {
+        "audit": "ActsLost ActsMayBeLost ReplicaWrong SealedRecordsLost SegmentExpired TrailRestarted",
+        "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged",
+        "console": "SignIn SignOut",
+        "kubernetes": "InvitePod",
+        "node": "RecoverIdentity",
+        "postgres": "SignIn",
+        "security": "Finding",
+        "siem": "SinkRewound SinkSkipped Test",
+        "sql": "HeadObjects ListBuckets ListFiles ListObjects ListObjectVersions Query ReadFile ReadTags",
+    }.items()
+    for name in names.split()
+)
+"""The actions that are no operation of an API."""
 
 
 class AuditServicer(audit_pb2_grpc.AuditServicer):
@@ -173,3 +199,92 @@ def _natural(number: int, name: str) -> int:
 
 def _audited_operations() -> list[str]:
     return [*(f"s3:{one.value}" for one in Operation), *(f"rest:{one.operation.name}" for one in ENDPOINTS)]
+
+
+def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
+    """Raises InvalidArgument. A mistyped word must not look as if nothing had happened."""
+    since, until = wanted.since_unix_ms, wanted.until_unix_ms
+    if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
+        raise InvalidArgument("audit.period", "the period is empty", hint="let it begin after 1970, and before its end")
+    texts = {name: getattr(wanted, name) for name in (*MATCHED, "target_prefix")}
+    if wanted.kind:
+        texts["kind"] = parse_choice(Kind, wanted.kind, "kind", "audit.word").value
+    if wanted.outcome:
+        texts["outcome"] = parse_choice(Outcome, wanted.outcome, "outcome", "audit.word").value
+    return Query(since_ms=since, until_ms=until, newest_first=newest_first, **texts)
+
+
+def page_message(page: Page) -> Work[pb.AuditPage]:
+    """Returns the page, or as much of it as fits into a message."""
+    made, size = pb.AuditPage(cursor=page.cursor), 0
+    for count, record in enumerate(page.records, start=1):
+        if size > PAGE_BYTES_MAX:
+            made.cursor = record.sequence
+            break
+        size += len(record.body)
+        unix_ms, texts = split_event(record.body)
+        named = dict(zip(TEXT_FIELDS, texts, strict=True))
+        made.records.add(
+            sequence=record.sequence, unix_ms=unix_ms, node=hex_id(record.node), hash=record.hash.hex(), **named
+        )
+        if count % PIECE_RECORDS == 0:
+            yield
+    return made
+
+
+def anchor_message(name: str, row: AnchorRow) -> pb.AuditAnchor:
+    return pb.AuditAnchor(
+        name=name, kind=row.kind, place=row.place, root=row.anchored, anchored_unix_ms=row.anchored_ms, error=row.error
+    )
+
+
+class AuditFilters:
+    """Corrects or refuses the filters of the audit trail that can match nothing.
+
+    A value that a record of the period holds is taken as it is. A failed request may have named anything, and
+    another release may record other actions.
+
+    `operations` are the actions of S3 and REST, like "s3:GetObject".
+    """
+
+    def __init__(self, history: FullLog, operations: Iterable[str]) -> None:
+        self._history = history
+        methods = (f"admin:{method.rpartition('/')[2]}" for method in METHODS)
+        self._actions = sorted({*operations, *methods, *OWN_ACTIONS, *(f"{door}:UseKey" for door in Interface)})
+
+    async def checked(self, query: Query) -> Query:
+        """Returns the query as records spell its values. Raises InvalidArgument."""
+        corrected: dict[str, Any] = {}
+        readers = {"user": caller_filter, "action": self._action, "address": _address, "bucket": bucket_filter}
+        for field, read in readers.items():
+            if not (text := getattr(query, field)):
+                continue
+            try:
+                if (meant := read(text)) != text and not await self._is_recorded(query, field):
+                    corrected[field] = meant
+            except InvalidArgument:
+                if not await self._is_recorded(query, field):
+                    raise
+        return replace(query, **corrected)
+
+    async def _is_recorded(self, query: Query, field: str) -> bool:
+        """Searches the query's period from its end, for as long as one page may take."""
+        only = {field: getattr(query, field)}
+        wanted = Query(since_ms=query.since_ms, until_ms=query.until_ms, newest_first=True, **only)
+        return bool((await self._history.query(wanted, limit=1)).records)
+
+    def _action(self, text: str) -> str:
+        word = text.strip().lower()
+        meant = [one for one in self._actions if word in {one.lower(), one.lower().partition(":")[2]}]
+        if len(meant) > 1:
+            raise no_match(f"several actions are called {text!r}", f"say {' or '.join(meant)}")
+        if not meant:
+            raise unknown("action", text, self._actions, "name one, like s3:GetObject or admin:CreateUser")
+        return meant[0]
+
+
+def _address(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text.strip(" []")))
+    except ValueError:
+        raise no_match(f"{text[:64]!r} is no IP address", "name one address, without a port or a network") from None

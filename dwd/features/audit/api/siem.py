@@ -17,10 +17,8 @@ from dwd.base.formats.audit.records import GENESIS, chained
 from dwd.base.ids import CONTROL_GROUP, stamp_of
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind, vendor_port
-from dwd.features.audit.siem.defaults import with_message_size, with_port
-from dwd.features.audit.siem.delivery import cluster_name, deliver
+from dwd.features.audit.siem.delivery import client_context, cluster_name, deliver, with_message_size, with_port
 from dwd.features.audit.siem.store import SinkStore
-from dwd.features.audit.siem.tls_stream import client_context
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import siem_pb2 as pb

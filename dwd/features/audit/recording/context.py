@@ -8,11 +8,10 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, GroupId
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.bootstrap import Bootstrapper
-from dwd.features.audit.recording.keys import Keys
+from dwd.features.audit.recording.keys import Keys, RootSigner
 from dwd.features.audit.recording.reader import Reader
 from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.replicas import Replicas
-from dwd.features.audit.recording.root_signer import RootSigner
 from dwd.meta.client import MetaClient
 
 WRONG_ACTION = "audit:ReplicaWrong"

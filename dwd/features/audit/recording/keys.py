@@ -1,4 +1,4 @@
-"""The key that signs the trail, the keys that it has replaced, and the rotation.
+"""Signs the audit log: its key, the keys that this has replaced, the rotation, and the worker that signs roots.
 
 Control keeps only the public half of a former key, and the last root that it may have signed. Readers check older
 roots against that, and sign them again with the present key. A signature is no part of a root's digest, so anchors stay
@@ -10,6 +10,7 @@ control's quorum after it has seen the root, and `last_root` is read from the tr
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -18,15 +19,18 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.roots import Root
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, LogIndex, stamp_ms
+from dwd.base.units import HOUR_MS
 from dwd.features.audit.recording.bootstrap import KEY_KIND, NAME, BootstrapState
+from dwd.features.audit.recording.core.backlog import unavailable
 from dwd.features.audit.recording.core.queries import FormerKey
-from dwd.features.audit.recording.core.status import unavailable
+from dwd.features.audit.recording.replicas import Replicas
 from dwd.meta.client import MetaClient
-from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.meta.core.audit.commands import RENEWAL_VERSION, CutRoot, ListRoots, SignRoot, TrailHead
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.records import Kept, Records
 from dwd.net.keys.keyring import Keyring
+from dwd.runtime.worker import Progress
 
 FORMER_KEYS_MAX = 100
 _KEY_BYTES = 32
@@ -109,3 +113,58 @@ class Keys:
             former=kept.value.former,
             revision=kept.revision,
         )
+
+
+class RootSigner:
+    """Signs a Merkle root over each hour's records.
+
+    The audit group computes the root when the first record of a later hour arrives. This worker requests the root if
+    none arrives, and signs it. An hour without records gets no root, so an idle cluster stays idle.
+
+    The worker "audit.roots". It runs on the leader of the audit group.
+    """
+
+    name = "audit.roots"
+    idle_seconds = 10.0
+
+    def __init__(self, replicas: Replicas, *, meta: MetaClient, keys: Keys, clock: Clock) -> None:
+        self._replicas, self._meta, self._keys, self._clock = replicas, meta, keys, clock
+        self._seen = LogIndex(0)
+        self._due_ms = math.inf
+
+    def leads(self) -> bool:
+        return self._meta.leads(AUDIT_GROUP) and self._meta.has_trail()
+
+    async def work(self) -> Progress:
+        if self.leads() and any(one.last_root is None for one in self._keys.known().former):
+            await self.bound_former_keys()
+        position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()
+        if not self.leads() or (position == self._seen and now_ms < self._due_ms):
+            return Progress.IDLE
+        head = await self._replicas.head()
+        due_ms = (stamp_ms(head.stamp) // HOUR_MS + 1) * HOUR_MS if head.last > head.cut else math.inf
+        await (self.cover(head) if now_ms >= due_ms else self._sign(head))
+        self._seen, self._due_ms = position, due_ms
+        return Progress.IDLE
+
+    async def cover(self, head: TrailHead) -> None:
+        """Covers all records up to this head with signed roots. Any node may call it, also concurrently."""
+        if head.last > head.cut:
+            await self._replicas.propose(CutRoot(through=head.last))
+            head = await self._replicas.head()
+        await self._sign(head)
+
+    async def bound_former_keys(self) -> None:
+        """Finishes a rotation, also one whose node has crashed."""
+        key = await self._keys.fresh()
+        if any(one.last_root is None for one in key.former):
+            await self._keys.bound(key, (await self._replicas.head(fresh=True)).roots)
+
+    async def _sign(self, head: TrailHead) -> None:
+        """Signs what two replicas agree on, so that one edited disk does not get a signature."""
+        for number in range(head.signed + 1, head.roots + 1):
+            question = ListRoots(index_min=head.index, first=number, last=number)
+            answer = await self._replicas.agreed(question, lambda found: tuple(one.digest for one in found.roots))
+            for root in answer.roots:
+                signature = (await self._keys.fresh()).private.sign(root.message)
+                await self._replicas.propose(SignRoot(number=number, digest=root.digest, signature=signature))

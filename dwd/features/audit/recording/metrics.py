@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
-from dwd.features.audit.recording.core.status import RecorderStatus
+from dwd.features.audit.recording.core.backlog import RecorderStatus
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 
 RECORDED = counter(

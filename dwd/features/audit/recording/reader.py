@@ -14,9 +14,8 @@ from dwd.base.formats.audit.events import TEXT_FIELDS
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import ROOT_PREFIX, Root
 from dwd.features.audit.recording.core.queries import MATCHED, FormerKey, Head, Page, Query
-from dwd.features.audit.recording.keys import Keys, SigningKey
+from dwd.features.audit.recording.keys import Keys, RootSigner, SigningKey
 from dwd.features.audit.recording.replicas import Replicas, broken
-from dwd.features.audit.recording.root_signer import RootSigner
 from dwd.meta.core.audit.chunks import unpack_records
 from dwd.meta.core.audit.commands import ListRoots, SelectRecords, TrailHead, TrimTrail
 from dwd.meta.core.audit.read import SELECTED_MAX

@@ -21,8 +21,15 @@ from dwd.base.errors import Corrupt, DwError, InvalidArgument, StorageFailed
 from dwd.base.formats.audit.events import AuditEvent, decode_event, encode_event
 from dwd.base.ids import NodeId
 from dwd.features.audit.recording import metrics
-from dwd.features.audit.recording.core.backlog import BACKLOG_BYTES_MAX, Backlog, Batch, crash_note, lost_events
-from dwd.features.audit.recording.core.status import RecorderStatus, unavailable
+from dwd.features.audit.recording.core.backlog import (
+    BACKLOG_BYTES_MAX,
+    Backlog,
+    Batch,
+    RecorderStatus,
+    crash_note,
+    lost_events,
+    unavailable,
+)
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.core.audit.commands import AppendActs
 from dwd.meta.core.receipt import Receipt

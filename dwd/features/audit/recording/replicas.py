@@ -22,7 +22,7 @@ from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import AUDIT_GROUP, LogIndex, NodeId, hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording import metrics
-from dwd.features.audit.recording.core.status import unavailable
+from dwd.features.audit.recording.core.backlog import unavailable
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import GetTrailHead, TrailCommand, TrailHead
 from dwd.meta.core.control.rows import Liveness

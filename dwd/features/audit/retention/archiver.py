@@ -7,25 +7,32 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing
+from itertools import takewhile
+
+import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.audit.merkle import Tree
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import stamp_ms
+from dwd.base.units import DAY_MS, years_seconds
 from dwd.features.audit.recording.core.queries import Head
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.features.audit.retention import segments
-from dwd.features.audit.retention.archive import Archive
-from dwd.features.audit.retention.expiry import Expiry
+from dwd.features.audit.retention.archive import Archive, ArchiveState
 from dwd.features.audit.retention.exports import Pages, signed
 from dwd.features.audit.retention.full_log import FullLog
-from dwd.features.audit.retention.reconciler import Reconciler
 from dwd.features.audit.retention.settings import HOT_PERIOD, SEAL_AFTER
 from dwd.meta.view import ControlView
 from dwd.runtime.worker import Progress
 
 RELOCKS_A_TURN = 100
+EXPIRY_ACTION = "audit:SegmentExpired"
+RECONCILE_ACTION = "audit:SealedRecordsLost"
+_log = structlog.get_logger("dwd.audit")
 
 
 class Archiver:
@@ -131,3 +138,133 @@ class Archiver:
 
 async def _paged(records: Sequence[Record]) -> Pages:
     yield records
+
+
+class Expiry:
+    """Deletes sealed segments whose retention has ended, oldest first.
+
+    Invariant: a segment goes only without a legal hold, after its records were trimmed, and after the trail has a
+    record of its deletion.
+
+    It looks once a day, because a listing wakes the shards.
+    """
+
+    def __init__(self, *, archive: Archive, reader: AuditReader, audit: AuditLog, clock: Clock) -> None:
+        self._archive, self._reader, self._audit, self._clock = archive, reader, audit, clock
+        self._due_ms = 0
+
+    async def step(self, head: Head) -> bool:
+        """Returns whether it has deleted a segment."""
+        if self._clock.unix_ms() < self._due_ms:
+            return False
+        self._due_ms = self._clock.unix_ms() + DAY_MS
+        state = await self._archive.current()
+        if state.hold or state.relock_after is not None:
+            return False
+        root = await self._reader.root_of(head.first)
+        needed = root.first if root else head.first  # trimming reads all records of a root once more
+        for folder in segments.folders(state):
+            oldest = await segments.oldest_in(self._archive, folder)
+            if oldest is None or not self._has_expired(oldest, state) or self._archive.is_kept(oldest.entry):
+                continue
+            replaced, last = oldest.first > folder.last, min(oldest.last, folder.last)
+            if replaced or folder.first > folder.last:
+                await self._delete(oldest, 0)
+            elif last < needed:
+                await self._delete(oldest, last)
+            else:
+                continue
+            self._due_ms = 0
+            return True
+        return False
+
+    def _has_expired(self, segment: segments.Segment, state: ArchiveState) -> bool:
+        entry, years = segment.entry, max(state.years, self._archive.years())
+        until_ms = max(entry.lock.until_unix_ms, entry.modified_unix_ms + 1000 * years_seconds(years))
+        return until_ms <= self._clock.unix_ms()
+
+    async def _delete(self, segment: segments.Segment, expired: int) -> None:
+        entry, detail = segment.entry, f"the retention of the records {segment.first} to {segment.last} has ended"
+        await self._audit.record(
+            AuditEvent(
+                at_ms=self._clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action=EXPIRY_ACTION,
+                bucket=entry.bucket,
+                target=entry.key,
+                detail=detail,
+            )
+        )
+        await self._archive.delete(entry, expired)
+
+
+class Reconciler:
+    """Resumes archiving after a recovery, which may have lost records that were already archived.
+
+    The audit log then reuses their sequence numbers. Locked segments cannot be replaced, so new ones go into a separate
+    folder, starting at the first record that differs.
+
+    Invariant: only a recovery or restart recorded in the control group starts a folder. Any other difference between
+    the log and its segments is an error.
+
+    Compares the log with its archive. `recoveries` counts the cluster's recoveries and the log's restarts.
+    """
+
+    def __init__(
+        self, *, history: FullLog, archive: Archive, audit: AuditLog, clock: Clock, recoveries: Callable[[], int]
+    ) -> None:
+        self._history, self._archive, self._audit, self._clock = history, archive, audit, clock
+        self._recoveries = recoveries
+        self._compared = (0, 0)
+        """A number of recoveries, and the last record that was found equal after them."""
+
+    def is_due(self, state: ArchiveState) -> bool:
+        return state.recoveries < self._recoveries()
+
+    async def step(self) -> None:
+        """Compares one segment with the log. Starts the new folder after the last segment or at a difference."""
+        recoveries, kept = self._recoveries(), await self._archive.open()
+        if kept.value.recoveries >= recoveries:
+            return
+        head, sealed = await self._history.reader.head(fresh=True), kept.value.sealed
+        first = max(head.first, self._compared[1] + 1 if self._compared[0] == recoveries else 1)
+        if first <= (last := min(sealed, head.last)):
+            equal, whole = await self._compare(first, last)
+            first += equal
+            if whole:
+                self._compared = (recoveries, first - 1)
+                return
+        if first <= sealed:
+            await self._tell(kept.value.bucket, first, sealed)
+        await self._archive.branch(kept, first, recoveries)
+
+    async def _compare(self, first: int, last: int) -> tuple[int, bool]:
+        """Returns how many records of a segment match the log, and whether all do."""
+        try:
+            sealed = await self._history.sealed(first, last)
+        except Corrupt as error:
+            if error.code not in {"audit.segment_broken", "audit.segment_missing"}:
+                raise
+            return 0, False
+        hot = [record async for page in self._history.pages(first, sealed[-1].sequence) for record in page]
+        equal = len(list(takewhile(bool, (one.hash == other.hash for one, other in zip(sealed, hot, strict=True)))))
+        return equal, equal == len(sealed)
+
+    async def _tell(self, bucket: str, first: int, last: int) -> None:
+        detail = (
+            f"after a recovery the trail lacks the sealed records {first} to {last}, and gives their numbers again; "
+            "their segments stay, and verify offline"
+        )
+        now_ms = self._clock.unix_ms()
+        await self._audit.record(
+            AuditEvent(
+                at_ms=now_ms,
+                kind=Kind.SYSTEM,
+                outcome=Outcome.FAILED,
+                action=RECONCILE_ACTION,
+                bucket=bucket,
+                detail=detail,
+            )
+        )
+        _log.warning("the audit trail has lost sealed records", first=first, last=last, bucket=bucket)

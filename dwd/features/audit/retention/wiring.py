@@ -2,24 +2,61 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import cast
 
 from dwd.api.admin.recoveries import records as recovery_records
+from dwd.base.clock import Clock
 from dwd.base.errors import SafetyRefused
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, ClusterId
 from dwd.base.settings.declaration import Values
 from dwd.base.settings.keys import CLUSTER
 from dwd.base.settings.proposal import Proposal
 from dwd.features.audit.recording.bootstrap import Restart
 from dwd.features.audit.recording.context import AuditContext
-from dwd.features.audit.retention.archiver import Archiver
-from dwd.features.audit.retention.context import RetentionContext
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.audit.retention.archive import Archive
+from dwd.features.audit.retention.archiver import Archiver, Expiry, Reconciler
+from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.features.context import FeatureContext, per_node
+from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.objects.ports import Objects
 from dwd.objects.service import ObjectService
 from dwd.runtime import lazy
+
+
+class RetentionContext:
+    """The retention components. `Archiver` is a worker. `Reconciler` explains `recoveries`."""
+
+    def __init__(
+        self,
+        *,
+        cluster: ClusterId,
+        audit: AuditLog,
+        reader: AuditReader,
+        meta: MetaClient,
+        objects: Objects,
+        clock: Clock,
+        recoveries: Callable[[], int],
+        needed_from: Callable[[], Awaitable[int | None]] | None = None,
+    ) -> None:
+        self.archive = archive = Archive(meta=meta, objects=objects, reader=reader, clock=clock)
+        self.audit = audit
+        self.history = FullLog(cluster=cluster, reader=reader, archive=archive, clock=clock)
+        self.archiver = Archiver(
+            needed_from=needed_from,
+            history=self.history,
+            archive=archive,
+            view=meta.view,
+            clock=clock,
+            reconciler=Reconciler(
+                history=self.history, archive=archive, audit=audit, clock=clock, recoveries=recoveries
+            ),
+            expiry=Expiry(archive=archive, reader=reader, audit=audit, clock=clock),
+        )
 
 
 @per_node

@@ -1,9 +1,21 @@
-"""Makes one attempt to give a sink some records."""
+"""Makes one attempt to give a sink some records, and chooses the port and message size where the operator gave none.
+
+Syslog messages go over a TLS connection of their own, and delivery checks as far as it can that they were read.
+Syslog has no acknowledgement. But a receiver that closes with unread bytes resets the connection, and one that closed
+earlier acknowledges none. So bytes count as read once TCP has acknowledged them and the receiver has closed in order.
+The transports of asyncio hide both facts, which is why TLS is driven by hand here.
+
+Source: RFC 5425, section 4.4; RFC 2525, section 2.17.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import socket
+import ssl
 from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 from ipaddress import ip_network
 from urllib.parse import urlsplit
 
@@ -13,12 +25,19 @@ from dwd.base.units import KIB
 from dwd.base.version import VERSION
 from dwd.features.audit.siem.core import elastic, splunk, syslog
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Receipt, Sink, SinkKind
-from dwd.features.audit.siem.tls_stream import client_context, send_all
+from dwd.features.audit.siem.core.syslog import MESSAGE_BYTES_DEFAULT
+from dwd.meta.core.command_versions import too_early
 from dwd.meta.view import ControlView
-from dwd.net.http.egress import EgressPolicy, connected, failure_of, posted
+from dwd.net.http.egress import DIAL_SECONDS, EgressPolicy, connected, failure_of, posted
+from dwd.net.http.http import acknowledged_bytes
+from dwd.net.http.tls import load_pair, new_client_context
 
 SEND_SECONDS = 15.0
 ANSWER_BYTES_MAX = 256 * KIB
+READ_BYTES = 16_384
+MESSAGE_SIZE_VERSION = 19
+PROBE_SECONDS = DIAL_SECONDS + 1
+"""This leaves time for a second address of the name."""
 
 
 def cluster_name(view: ControlView) -> str:
@@ -69,3 +88,79 @@ async def _post(
             answer += piece
     receipt: Receipt = vendor.receipt(reply.status, bytes(answer), len(records))
     return receipt
+
+
+def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
+    """`identity` is empty, or a certificate and its key in PEM. It blocks. Raises ssl.SSLError."""
+    context = new_client_context(authority)
+    if identity:
+        load_pair(context, identity.encode(), identity.encode())
+    return context
+
+
+async def send_all(connection: socket.socket, context: ssl.SSLContext, host: str, data: bytes) -> None:
+    """The caller sets the deadline and closes the socket. Raises OSError."""
+    loop, incoming, outgoing = asyncio.get_running_loop(), ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls, sent = context.wrap_bio(incoming, outgoing, server_hostname=host), 0
+
+    async def flush() -> None:
+        nonlocal sent
+        sent += outgoing.pending
+        await loop.sock_sendall(connection, outgoing.read())
+
+    while not _has_shaken_hands(tls):
+        await flush()
+        if not (piece := await loop.sock_recv(connection, READ_BYTES)):
+            raise ConnectionResetError
+        incoming.write(piece)
+    tls.write(data)
+    with suppress(ssl.SSLWantReadError):
+        tls.unwrap()
+    await flush()
+    connection.shutdown(socket.SHUT_WR)
+    while piece := await loop.sock_recv(connection, READ_BYTES):
+        incoming.write(piece)
+        with suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+            if tls.read(READ_BYTES):  # an alert, such as the refusal of a certificate, raises here
+                raise ConnectionAbortedError  # receivers of syslog say nothing, so this is something else
+    if acknowledged_bytes(connection) < sent:
+        raise ConnectionResetError
+
+
+def _has_shaken_hands(tls: ssl.SSLObject) -> bool:
+    try:
+        tls.do_handshake()
+    except ssl.SSLWantReadError:
+        return False
+    return True
+
+
+async def with_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
+    """Moves a sink to its vendor's port, unless only its present port is open. A replaced sink keeps its port."""
+    moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
+    if old and old.endpoint in {sink.endpoint, moved.endpoint}:
+        return replace(sink, endpoint=old.endpoint)
+    is_open, is_vendor_open = await asyncio.gather(_is_open(sink), _is_open(moved))
+    return sink if is_open and not is_vendor_open else moved
+
+
+def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_version: int) -> Sink:
+    """A replaced sink keeps its size. Raises Conflict while some node may not obey a size that is given."""
+    if active_version < MESSAGE_SIZE_VERSION:
+        if sink.message_bytes_max:
+            raise too_early("a message size", MESSAGE_SIZE_VERSION)
+        return sink
+    if is_given or sink.kind not in OVER_SYSLOG:
+        return sink
+    size = old.message_bytes_max if old and old.kind in OVER_SYSLOG else MESSAGE_BYTES_DEFAULT
+    return replace(sink, message_bytes_max=size)
+
+
+async def _is_open(sink: Sink) -> bool:
+    place = urlsplit(sink.endpoint)
+    try:
+        async with asyncio.timeout(PROBE_SECONDS):
+            (await connected(place.hostname or "", place.port or 0, reach_of(sink))).close()
+    except (DwError, OSError):
+        return False
+    return True

@@ -12,8 +12,7 @@ from dwd.features.audit.recording.metrics import SIEM_LAG
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import Receipt, Sink
 from dwd.features.audit.siem.delivery import cluster_name, deliver
-from dwd.features.audit.siem.exporter import SiemExporter
-from dwd.features.audit.siem.outbox import Outbox
+from dwd.features.audit.siem.exporter import Outbox, SiemExporter
 from dwd.features.audit.siem.store import SinkStore
 from dwd.features.context import FeatureContext
 from dwd.runtime.tasks import Tasks

@@ -5,13 +5,16 @@ The scan is not atomic. Every change made during the scan is in the changelog, w
 
 from __future__ import annotations
 
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, Corrupt
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import MIB
+from dwd.base.units import GIB, KIB, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.pace import Pace
@@ -22,8 +25,9 @@ from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import SegmentWalk, read_segment
 from dwd.features.backup.repository.chain import read_link
-from dwd.features.backup.repository.core.values import Manifest, ShardPosition
-from dwd.features.backup.repository.repack import repacked
+from dwd.features.backup.repository.core.packs import BLOB_CONTEXT
+from dwd.features.backup.repository.core.rows import decode_row
+from dwd.features.backup.repository.core.values import Manifest, Page, ShardPosition, Tree
 from dwd.features.backup.repository.writer import Writer
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ScanVersions
 from dwd.meta.jobs.kinds import RunningJob
@@ -32,6 +36,10 @@ CHECKPOINT_SECONDS = 10.0
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 256, 32
 CHANGES_BYTES = 1 * MIB
 NEVER = Stamp(0)
+DEAD_BYTES_MIN = 256 * KIB
+"""A pack with fewer unused bytes is not repacked."""
+MOVED_BYTES_MAX = 4 * GIB
+"""The approximate limit on what one run moves. The emptiest packs come first."""
 
 
 @frozen
@@ -169,3 +177,69 @@ class TreeBuilder:
         self._cursor = replace(self._cursor, tree=tree, added_bytes=self._added_before + self._writer.written_bytes)
         await self._job.report(cursor=to_json(self._cursor), flush=True)
         self._due = self._dr.deadline(CHECKPOINT_SECONDS * (30 if self._cursor.cut else 1))
+
+
+async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:
+    """Moves a tree's blobs out of packs of which the tree uses little.
+
+    Only the tree changes, because pages name blobs, not packs. An old pack is pruned with the last backup that names
+    it.
+
+    Returns the path of a tree with the same pages that needs at least half of its packs' bytes.
+
+    It can be repeated, and then copies only what is left. `spend` is told the bytes that are read.
+    """
+    repository, blobs = writer.repository, writer.blobs
+    old = (await repository.tree(tree)).pages
+    blobs.prefer(Tree(pages=old).packs)
+    pages = [page if len(page.pack_bytes) == len(page.packs) else await _placed(writer, page) for page in old]
+    sparse = await _sparse(writer, pages)
+    blobs.avoid(sparse)
+    touched = [at for at, page in enumerate(pages) if sparse.intersection(page.packs)]
+    for at in touched:
+        for place in await repository.index.find(await blobs.lacking(await _blobs_in(writer, pages[at]))):
+            if place.pack in sparse and await blobs.lacking([place.blob]):
+                try:
+                    box = await repository.target.get(place.pack, place.offset, place.length)
+                    context = BLOB_CONTEXT + place.blob
+                    data = await asyncio.to_thread(repository.key.unbox, place.pack, box, context=context)
+                except Corrupt:  # it stays in the tree, where a verification of the content finds it
+                    sparse.discard(place.pack)
+                    blobs.avoid(sparse)
+                else:
+                    await blobs.put(place.blob, data)
+                    await spend(place.length)
+    await blobs.flush()
+    for at in touched:
+        pages[at] = await _placed(writer, pages[at])
+    if tuple(pages) == old:
+        return tree
+    return await writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
+
+
+async def _sparse(writer: Writer, pages: Sequence[Page]) -> set[str]:
+    needed: Counter[str] = Counter()
+    for page in pages:
+        needed.update(dict(zip(page.packs, page.pack_bytes, strict=False)))
+    shares = [
+        (needed[file.path] / file.size, file.path)
+        async for file in writer.repository.target.files("packs/")
+        if 0 < needed[file.path] < min(file.size / 2, file.size - DEAD_BYTES_MIN)
+    ]
+    chosen, moved = set(), 0
+    for _, pack in sorted(shares):
+        if moved < MOVED_BYTES_MAX:
+            chosen.add(pack)
+            moved += needed[pack]
+    return chosen
+
+
+async def _placed(writer: Writer, page: Page) -> Page:
+    """Returns the page with the packs that hold its blobs now."""
+    held = await writer.blobs.bytes_by_pack(await _blobs_in(writer, page))
+    return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()))
+
+
+async def _blobs_in(writer: Writer, page: Page) -> set[bytes]:
+    rows = await writer.repository.rows(page.path)
+    return await asyncio.to_thread(lambda: {block.blob for row in rows for block in decode_row(*row).blocks})

@@ -1,4 +1,4 @@
-"""Looks up the cluster's repositories by name, and opens them."""
+"""Looks up the cluster's repositories by name, opens them, and compares their ends with what was written to them."""
 
 from __future__ import annotations
 
@@ -7,8 +7,14 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, StorageFailed
-from dwd.features.backup.catalogue.entries import Repo, policies, repos
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.units import format_instant
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.archive import archive_ends, is_ended, reach
+from dwd.features.backup.repository.chain import marked_ends
+from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository, read_config
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
@@ -63,3 +69,21 @@ async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
     except (NotFound, StorageFailed):
         return True
     return False
+
+
+async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
+    """Returns a sentence for each policy whose newest backups or segments are gone."""
+    repository, said = reader.repository, list[str]()
+    marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(dr, repo)
+    cuts = {kept.value.policy: kept.value.cut async for kept in runs(dr, repo).each()}
+    for policy, last in {one.policy: one for one in await reader.manifests()}.items():
+        ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
+        first_hold = last.hold + await is_ended(repository, last)  # an archive that was pruned is no loss
+        written = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
+        if written > last.cut and (found := (await reach(repository, last, written))[0]) < written:
+            since, until = (format_instant(stamp_ms(stamp)) for stamp in (found, written))
+            said.append(
+                f"repository {repo} HAS LOST what policy {policy} saved from {since} to {until}:"
+                " put its files back from a copy, and restore again"
+            )
+    return said

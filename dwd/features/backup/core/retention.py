@@ -1,8 +1,18 @@
-"""Says how long the backups of a policy are kept."""
+"""Says how long the backups of a policy are kept, and which of them its rules keep.
+
+Invariants:
+* the newest backup is kept with its archive, because the next run builds on both;
+* rules count only periods that have a backup, so a pause in backups expires none of those that they keep.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
+from datetime import datetime
+from zoneinfo import ZoneInfo
+
 from dwd.base.frozen import frozen
+from dwd.base.units import DAY_MS
 
 
 @frozen
@@ -24,3 +34,49 @@ class Retention:
     @property
     def keeps_all(self) -> bool:
         return self == Retention(zone=self.zone)
+
+
+@frozen
+class RetentionPlan:
+    """`reasons` lists every backup that is kept. Those in `bases` also keep the archive that follows them."""
+
+    reasons: Mapping[int, tuple[str, ...]]
+    bases: frozenset[int]
+
+
+def plan_retention(
+    cuts: Mapping[int, int],
+    retention: Retention,
+    now_unix_ms: int,
+    pinned: Mapping[int, str],
+    automatic: Collection[int] = (),
+) -> RetentionPlan:
+    """Selects the backups to keep, given as numbers with their Unix ms. `pinned` ones stay for the reason given.
+
+    The rules that count backups or periods skip the `automatic` ones.
+    """
+    order = sorted(cuts, key=lambda number: (cuts[number], number), reverse=True)
+    newest = [order[0], max(order)] if order else []
+    window = []
+    if retention.point_in_time_days:
+        since = now_unix_ms - retention.point_in_time_days * DAY_MS
+        window = order[: sum(cut >= since for cut in cuts.values()) + 1]
+    everything = order if retention.keeps_all else []
+    asked = [number for number in order if number not in automatic]
+    rules = {"newest": newest, "last": asked[: retention.last], "point in time": window, "no retention": everything}
+    zone = ZoneInfo(retention.zone)
+    for rule, count, period in (
+        ("daily", retention.daily, "%Y-%j"),
+        ("weekly", retention.weekly, "%G-%V"),
+        ("monthly", retention.monthly, "%Y-%m"),
+        ("yearly", retention.yearly, "%Y"),
+    ):
+        periods: dict[str, int] = {}
+        for number in asked if count else ():
+            periods.setdefault(datetime.fromtimestamp(cuts[number] // 1000, zone).strftime(period), number)
+        rules[rule] = list(periods.values())[:count]
+    reasons: dict[int, tuple[str, ...]] = {number: (why,) for number, why in pinned.items() if number in cuts}
+    for rule, numbers in rules.items():
+        for number in set(numbers):
+            reasons[number] = (*reasons.get(number, ()), rule)
+    return RetentionPlan(reasons=reasons, bases=frozenset((*newest, *window, *everything)))

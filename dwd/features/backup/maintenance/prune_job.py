@@ -43,10 +43,9 @@ from dwd.features.backup.maintenance.legal_holds import catch_up_locks
 from dwd.features.backup.maintenance.prune_plan import PrunePlan, choose
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, in_rounds
 from dwd.features.backup.maintenance.status import PRUNE
-from dwd.features.backup.repository.chain import Chain, read_chain, retire_without_room
+from dwd.features.backup.repository.chain import Chain, read_chain, retire_without_room, sweep_markers
 from dwd.features.backup.repository.core.segments import Segment, archived_at
 from dwd.features.backup.repository.core.values import number_in, numbered
-from dwd.features.backup.repository.end_markers import sweep_markers
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_full

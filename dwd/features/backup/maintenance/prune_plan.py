@@ -11,8 +11,7 @@ from dwd.base.ids import stamp_ms
 from dwd.base.units import counted, format_instant
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.retention import Retention
-from dwd.features.backup.maintenance.core.retention_plan import plan_retention
+from dwd.features.backup.core.retention import Retention, plan_retention
 from dwd.features.backup.maintenance.legal_holds import legal_hold, numbers_in
 from dwd.features.backup.repository.archive import is_ended
 from dwd.features.backup.repository.chain import Chain

@@ -25,9 +25,9 @@ from dwd.features.backup.catalogue.lookup import require_repo, target_at
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
 from dwd.features.backup.repository.archive import reach
+from dwd.features.backup.repository.chain import marked_ends
 from dwd.features.backup.repository.core.segments import hold_folder
 from dwd.features.backup.repository.core.values import Manifest
-from dwd.features.backup.repository.end_markers import marked_ends
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, create_repository, open_repository

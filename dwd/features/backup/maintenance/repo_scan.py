@@ -10,7 +10,7 @@ from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
-from dwd.features.backup.repository.chain import Chain, read_chain, read_link
+from dwd.features.backup.repository.chain import REACHED, Chain, marked_ends, read_chain, read_link
 from dwd.features.backup.repository.core.damage import damaged, missing, unlisted
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
@@ -23,7 +23,6 @@ from dwd.features.backup.repository.core.segments import (
     shard_folder,
 )
 from dwd.features.backup.repository.core.values import Manifest, number_in, numbered
-from dwd.features.backup.repository.end_markers import REACHED, marked_ends
 from dwd.features.backup.repository.inventory import archived, check_file, files_of, follows
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase

@@ -20,11 +20,10 @@ from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.attempts import Attempt, outstanding
 from dwd.features.backup.restore.core.items import Item, fitted, laid_out
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
-from dwd.features.backup.restore.pending_versions import awaited, chosen, leading
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.backup.restore.version_writer import VersionWriter, fetch, own_form
+from dwd.features.backup.restore.version_writer import VersionWriter, awaited, chosen, fetch, leading, own_form
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt

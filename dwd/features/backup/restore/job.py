@@ -16,7 +16,7 @@ from dwd.base.policy import AUTO, Policy
 from dwd.base.units import format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.losses import lost_ends
+from dwd.features.backup.catalogue.lookup import lost_ends
 from dwd.features.backup.core.control_kinds import Resumed
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
@@ -28,15 +28,13 @@ from dwd.features.backup.restore import attempts, history, records
 from dwd.features.backup.restore.core.items import Item, check_name, fitted
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
 from dwd.features.backup.restore.history import Proof, Restoration, restorations
-from dwd.features.backup.restore.manual_steps import manual_steps
-from dwd.features.backup.restore.pending_versions import leading
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
-from dwd.features.backup.restore.progress import note_placed, pendings
+from dwd.features.backup.restore.progress import manual_steps, note_placed, pendings
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier
-from dwd.features.backup.restore.version_writer import VersionWriter
+from dwd.features.backup.restore.version_writer import VersionWriter, leading
 from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.queries import GetBucket

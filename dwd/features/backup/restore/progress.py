@@ -12,11 +12,14 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.features.backup.core.control_kinds import PAUSED, Resumed, saved_kind, to_do
+from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import outstanding
-from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
+from dwd.features.backup.restore.settings import ACTING
+from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records
@@ -24,6 +27,10 @@ from dwd.meta.records import Records
 PENDING = "restore.pending"
 PREFIX = "restore: "
 """Every line for the status begins so."""
+_NO_RECORDS = (
+    "this backup holds no alert channels, rule changes, SIEM sinks, grants, frameworks, settings of buckets"
+    " (such as auditing) or backup policies: set them again"
+)
 
 
 @frozen
@@ -100,3 +107,38 @@ def _is_whole(spec: RestoreSpec) -> bool:
 def _reads_through(row: JobRow) -> bool:
     spec = parse_spec({one.name: one.value for one in row.arguments})
     return spec.instant and _is_whole(spec) and row.step_name == OBJECTS
+
+
+def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:
+    """Lists the steps that operators must still take before a restored cluster replaces the lost one.
+
+    Returns one sentence for each task. Only a restore of another cluster's accounts leaves any.
+    """
+    if not source.spec.accounts or source.view.manifest.cluster == source.dr.cluster:
+        return ()
+    return tuple(dict.fromkeys(_tasks(source, control)))
+
+
+def _tasks(source: Source, control: SavedControl) -> Iterator[str]:
+    spec, paths = source.spec, [one.path for one in control.records.records] if control.records else []
+    if spec.connect:
+        paths = [one for one in paths if (fate := saved_kind(one)) and fate.resumed is not Resumed.ON_CONNECT]
+    held = [paused_summary(paths)]
+    if not spec.connect:
+        held += [f"remote ({len(control.remotes):,})"] if control.remotes else []
+        held += sorted({kind for bucket in control.buckets for kind, _ in bucket.documents if kind in ACTING})
+    resumed = f"; that resumes: {listed}" if (listed := ", ".join(filter(None, held))) else ""
+    yield f"once the old cluster is gone for good, run `dwctl backup take-over {spec.repo}`{resumed}"
+    if control.records is None:
+        yield (
+            "this backup is of one bucket, and holds nothing else" if source.view.manifest.scope.bucket else _NO_RECORDS
+        )
+    else:
+        yield from map(to_do, control.records.left_out)
+    if spec.is_of_latest:
+        yield (
+            f"check that the old cluster saved nothing after {time_of(source.view.stamp)}:"
+            " an older copy of a repository looks complete"
+        )
+    for key, value in control.local_settings:
+        yield f"the setting {key} was {value}, which may not fit this cluster: see `dwctl settings set`"

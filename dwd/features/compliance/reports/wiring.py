@@ -8,8 +8,7 @@ from dwd.api.admin.scopes import scope_of
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.holders import Holders
-from dwd.features.compliance.reports.review_watch import ReviewWatch
-from dwd.features.compliance.reports.reviews import Reviews
+from dwd.features.compliance.reports.reviews import Reviews, ReviewWatch
 from dwd.features.context import FeatureContext, per_node
 
 

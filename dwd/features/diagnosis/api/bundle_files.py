@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import sys
+import threading
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
+from types import FrameType
+from typing import Any
 
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api.links import name_of
-from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
+from dwd.features.diagnosis.api.links import name_of, neighbours, ping, stub_of
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
 from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
-from dwd.features.diagnosis.stacks import stacks
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import ChannelKind
@@ -29,6 +32,7 @@ PIECE_SECONDS = LOOK_SECONDS + 2.0
 PIECE_BYTES_MAX = 2 * MIB
 CALLED_MAX = 16
 """The number of peers that a node probes. Probing every pair would cost too much in a larger cluster."""
+TASKS_MAX = 5_000
 
 
 async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Piece:
@@ -92,3 +96,37 @@ _MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
     "stacks.txt": _stacks,
     "warnings.jsonl": _warnings,
 }
+
+
+def stacks() -> str:
+    """Where the threads and tasks of this process stand. No value of any variable is shown.
+
+    Lists each distinct stack once, innermost frame last, with how many stand there. Call it on the event loop.
+    """
+    names = {thread.ident: thread.name for thread in threading.enumerate()}
+    found: Counter[str] = Counter()
+    for ident, frame in sys._current_frames().items():  # noqa: SLF001 - the documented way
+        found[_entry(f"thread {names.get(ident, '?').rstrip('_0123456789')}", [*_callers(frame)][::-1])] += 1
+    tasks = list(asyncio.all_tasks())
+    for task in tasks[:TASKS_MAX]:
+        found[_entry(f"task {task.get_name().rstrip('-0123456789')}", [*_awaited(task.get_coro())])] += 1
+    head = f"{len(names)} threads, {len(tasks)} tasks\n"
+    return "\n".join([head, *(f"{count} x {entry}\n" for entry, count in found.most_common())])
+
+
+def _entry(title: str, frames: list[FrameType]) -> str:
+    places = (f"  {one.f_globals.get('__name__')}:{one.f_lineno} {one.f_code.co_qualname}" for one in frames)
+    return "\n".join([title, *places])
+
+
+def _callers(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _awaited(coroutine: Any) -> Iterator[FrameType]:
+    """Follows the awaits down. A task's own stack would end at its outermost coroutine."""
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        yield frame
+        coroutine = coroutine.cr_await

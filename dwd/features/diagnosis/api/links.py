@@ -1,23 +1,28 @@
-"""Who reaches whom: each node tests its routes to the others."""
+"""Calls the other nodes for diagnosis, and finds who reaches whom: each node tests its routes to the others."""
 
 from __future__ import annotations
+
+from typing import TYPE_CHECKING
 
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import natural
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api.peers import neighbours, stub_of
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import ChannelKind
 from dwd.net.rpc.routes.table import TEST_SECONDS
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.pb.admin.v1 import diagnosis_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
 """A node tests so many others, and also tells of each detour that it uses. Every pair would be too many."""
 ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.diagnosis_pb2_grpc import DiagnosisAsyncStub
 
 
 async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
@@ -61,3 +66,21 @@ def name_of(context: FeatureContext, node: NodeId) -> str:
     topology = context.meta.view.topology_or_none()
     row = None if topology is None else topology.node(node)
     return hex_id(node) if row is None else row.name
+
+
+def stub_of(context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> DiagnosisAsyncStub:
+    """Raises NotFound for a node without a known address."""
+    return diagnosis_pb2_grpc.DiagnosisStub(context.channels.to(node, lane))
+
+
+def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
+    """Returns the nodes that follow this one in the ring of ids. So each node is called by as many as it calls."""
+    topology = context.meta.view.topology_or_none()
+    others = [row for row in (topology.nodes if topology else ()) if row.node != context.node]
+    return sorted(others, key=lambda row: (row.node < context.node, row.node))[:most]
+
+
+async def ping(context: FeatureContext, node: NodeId, load: bytes = b"") -> None:
+    """Sends `load` to a node, on the lane of its size. Raises DwError."""
+    stub = stub_of(context, node, ChannelKind.BULK if load else ChannelKind.URGENT)
+    _ = await call(stub.Ping, pb.PingRequest(load=load), seconds=PEER_SECONDS, mutation=False)

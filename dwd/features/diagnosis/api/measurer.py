@@ -14,7 +14,7 @@ from dwd.base.ids import NodeId
 from dwd.base.limits import CHUNK_BYTES
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis import benchmarks
-from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
+from dwd.features.diagnosis.api.links import neighbours, ping, stub_of
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.core.normal import Figure, Part
 from dwd.features.diagnosis.installation import examiner

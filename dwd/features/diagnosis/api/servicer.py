@@ -1,19 +1,56 @@
-"""The Diagnosis service: messages in, messages out."""
+"""The Diagnosis service. What `dwctl top` shows is asked of all nodes at once, and comes from their memory."""
 
 from __future__ import annotations
 
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 import grpc
 
+from dwd.api.admin.context import PEER_SECONDS
+from dwd.api.admin.events.reader import read_history
+from dwd.api.admin.rpc.events import event_message
+from dwd.api.admin.rpc.healing import cluster_healing
+from dwd.api.admin.rpc.jobs import job_info
+from dwd.api.admin.rpc.shards import ShardsServicer
+from dwd.api.admin.rpc.status import cluster_status
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import NodeId, hex_id
+from dwd.features.alerting.api.queries import worst_alerts
+from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api import bundle_files, doctor, links, overview
+from dwd.features.diagnosis.api import bundle_files, links, sources
+from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
+from dwd.features.diagnosis.api.links import stub_of
 from dwd.features.diagnosis.api.measurer import Measurer
+from dwd.features.diagnosis.core.doctor import Result, all_checks, examine
+from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.lookup import node_named
+from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.pb.admin.v1 import diagnosis_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
+from dwd.runtime.config.installation import Installation
+from dwd.runtime.observability import increments, metrics
 
+SOURCE_SECONDS = PIECE_SECONDS + 2.0
+_SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]]] = {
+    Source.STATUS: sources.status,
+    Source.MACHINES: sources.machines,
+    Source.PORTS: sources.ports,
+    Source.DEVICES: sources.devices,
+    Source.WORKERS: sources.workers,
+    Source.CONTROL: sources.control,
+    Source.GOALS: sources.goals,
+}
+JOBS_MAX = 100
+EVENTS_MAX = 50
+ALERTS_MAX = 100
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
@@ -25,13 +62,13 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         self._measurer = Measurer(context)
 
     async def RunChecks(self, request: pb.RunChecksRequest, context: Context) -> pb.RunChecksReply:
-        return await doctor.run_checks(self._context, frozenset(request.skip))
+        return await run_checks(self._context, frozenset(request.skip))
 
     async def GetOverview(self, request: pb.GetOverviewRequest, context: Context) -> pb.Overview:
-        return await overview.overview(self._context)
+        return await overview(self._context)
 
     async def GetTraffic(self, request: pb.GetTrafficRequest, context: Context) -> pb.NodeTraffic:
-        return await overview.traffic_here(self._context)
+        return await traffic_here(self._context)
 
     async def GetPiece(self, request: pb.GetPieceRequest, context: Context) -> pb.Piece:
         return await bundle_files.bundle_file(self._context, self._node(request.node), request.name)
@@ -53,3 +90,118 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         if name in {"", hex_id(self._context.node)}:
             return self._context.node
         return node_named(self._context.meta.view.topology(), name).node
+
+
+async def overview(context: FeatureContext) -> pb.Overview:
+    """Raises Unavailable on a node without a copy of control."""
+    nodes = context.meta.view.topology().nodes
+    status, heal, traffic, shards, (history, _) = await asyncio.gather(
+        cluster_status(context),
+        cluster_healing(context),
+        map_concurrent(nodes, lambda row: _traffic(context, row.node)),
+        ShardsServicer(context).listing(),
+        read_history(context, ListEvents(latest=True, limit=EVENTS_MAX), led=False),
+    )
+    return pb.Overview(
+        status=status,
+        heal=heal,
+        traffic=[one for one in traffic if one is not None],
+        jobs=[job_info(context, row) for row in context.jobs.live()[:JOBS_MAX]],
+        shards=shards.shards,
+        events=map(event_message, history.events),
+        alerts=await worst_alerts(alert_service(context), ALERTS_MAX),
+    )
+
+
+async def _traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | None:
+    if node == context.node:
+        return await traffic_here(context)
+    try:
+        stub = stub_of(context, node)
+        return await call(stub.GetTraffic, pb.GetTrafficRequest(), seconds=PEER_SECONDS, mutation=False)
+    except DwError:
+        return None
+
+
+async def traffic_here(context: FeatureContext) -> pb.NodeTraffic:
+    """Tells what the gateway's metrics have counted, in its workers too."""
+    await increments.gather()
+    told = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)
+    operations: dict[str, pb.OperationTraffic] = defaultdict(pb.OperationTraffic)
+    for one in metrics.instruments():
+        match one.name, one:
+            case "dwd.gateway.received", metrics.Counter() as counter:
+                told.received_bytes = int(sum(counter.values().values()))
+            case "dwd.gateway.sent", metrics.Counter() as counter:
+                told.sent_bytes = int(sum(counter.values().values()))
+            case "dwd.gateway.requests", metrics.Counter() as counter:
+                for key, count in counter.values().items():
+                    operation, status = operations[_label(key, "operation")], _label(key, "status")
+                    operation.refused += int(count) if status.startswith("4") else 0
+                    operation.failed += int(count) if status.startswith("5") else 0
+            case "dwd.gateway.request.duration", metrics.Histogram() as histogram:
+                told.bounds_seconds.extend(histogram.bounds)
+                for key, shape in histogram.values().items():
+                    operations[_label(key, "operation")].durations.extend(shape.counts)
+            case _:
+                pass
+    for name, operation in operations.items():
+        operation.name = name
+        told.operations.append(operation)
+    return told
+
+
+def _label(key: metrics.Key, name: str) -> str:
+    return str(dict(key).get(name, "other"))
+
+
+async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChecksReply:
+    """Gathers the facts from all sources at once, each within a deadline, and answers with what the checks find.
+
+    Raises InvalidArgument for a check that does not exist, and Unavailable on a node without a copy of control.
+    """
+    added = await DOCTOR_CHECKS.in_use(context)
+    checks = all_checks(added)
+    if unknown := skip - {check.name for check in checks}:
+        hint = "`dwctl doctor --all` names the checks"
+        raise InvalidArgument("doctor.no_check", f"there is no check {min(unknown)[:64]!r}", hint=hint)
+    topology = context.meta.view.topology()
+    facts = Facts(now_ms=context.clock.unix_ms(), asked=context.get(Installation).name)
+    asked = [_ask(name, source(context)) for name, source in _SOURCES.items()]
+    asked += [_ask(name, _of_feature(name, source(context))) for one in added for name, source in one.sources.items()]
+    for addition in await asyncio.gather(*asked):
+        facts = addition(facts)
+    return pb.RunChecksReply(
+        cluster=topology.cluster.name if topology.cluster else context.cluster,
+        nodes=len(topology.nodes),
+        nodes_examined=len(facts.machines),
+        checks=[_message(result, skipped=result.check.name in skip) for result in examine(facts, checks)],
+    )
+
+
+async def _of_feature(source: str, answer: Awaitable[object]) -> sources.Addition:
+    found = await answer
+    return lambda facts: replace(facts, of_features={**facts.of_features, source: found})
+
+
+async def _ask(source: str, answer: Awaitable[sources.Addition]) -> sources.Addition:
+    try:
+        async with asyncio.timeout(SOURCE_SECONDS):
+            return await answer
+    except TimeoutError:
+        why = f"no answer within {SOURCE_SECONDS:.0f} s"
+    except DwError as error:
+        why = error.message
+    return lambda facts: replace(facts, missing={**facts.missing, source: f"{source}: {why}"})
+
+
+def _message(result: Result, *, skipped: bool) -> pb.CheckResult:
+    check = result.check
+    told = pb.CheckResult(name=check.name, fault=check.fault, consequence=check.consequence, state="skipped")
+    if not skipped:
+        told.state, told.more = result.state, result.more
+        told.missing.extend(result.missing)
+        for one in result.findings:
+            severity = one.severity.name.lower()
+            told.findings.add(severity=severity, subject=one.subject, evidence=one.evidence, command=one.command)
+    return told

@@ -1,7 +1,12 @@
-"""What a report says to people, as plain text in tables. HTML and PDF only lay it out."""
+"""Says what a report tells people, as plain text in tables, and signs its file. HTML and PDF only lay it out."""
 
 from __future__ import annotations
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.signed_reports import FORMS, with_signature
+from dwd.base.reports.bodies import body_of
 from dwd.base.reports.sheet import Bar, Section, Sheet
 from dwd.base.units import format_time
 from dwd.features.drills.core.report import Figure, Report, shown
@@ -65,3 +70,11 @@ def _bars(report: Report) -> list[Bar]:
 def _figure(name: str, figure: Figure) -> tuple[str, ...]:
     verdict = "" if figure.seconds is None else "met" if figure.met else "missed"
     return name, shown(figure.seconds), shown(figure.objective_seconds), verdict, figure.basis
+
+
+def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
+    """Returns the file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
+    if form not in FORMS:
+        raise InvalidArgument("drill.format", f"there is no format {form[:16]!r}", hint="say json, html or pdf")
+    signer = key.public_key().public_bytes_raw().hex()
+    return with_signature(body_of(report, sheet_of(report, signer), form, signer), form, key.sign)

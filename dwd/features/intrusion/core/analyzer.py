@@ -1,22 +1,33 @@
-"""Runs the reports of all nodes through the detectors, and limits the rate of detections."""
+"""Runs the reports of all nodes through the detectors, at a limited rate, and detects misuse of accepted requests."""
 
 from __future__ import annotations
 
 import heapq
 from collections.abc import Sequence
 
-from dwd.base.units import MINUTE_SECONDS
+from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 from dwd.base.validation.rates import Rate, Rates
 from dwd.base.work import Work
-from dwd.features.intrusion.core.activity import Report
+from dwd.features.intrusion.core.activity import Report, Use
 from dwd.features.intrusion.core.brute_force import SignInDetectors
-from dwd.features.intrusion.core.detections import Detection, Round
-from dwd.features.intrusion.core.misuse import Misuse
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.detections import CHANGES_MAX, Detection, Round, within
+from dwd.features.intrusion.core.detectors import TABLE, Detector
+from dwd.features.intrusion.core.lockouts import Subject
+from dwd.features.intrusion.core.windows import Counts, Members
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
 """Limits on recorded detections. Those that lock or throttle are always recorded; the number of lockouts is bounded."""
 STEPS_IN_A_PIECE = 16
+PRIVILEGE_SECONDS = HOUR_SECONDS
+"""Deletes are watched for so long after a change of privileges."""
+_COUNTED = {
+    Detector.RATE: "{:,} requests came",
+    Detector.MASS_DELETE: "{:,} objects were deleted",
+    Detector.RANSOMWARE: "about {:,} objects were read and overwritten with random bytes",
+    Detector.LISTING_SWEEP: "{:,} buckets of others were listed or tried",
+}
 
 
 class Analyzer:
@@ -52,3 +63,81 @@ class Analyzer:
         for report in reports:
             for failures in report.failures:
                 yield from self._guessing.judge(round_, failures)
+
+
+class Misuse:
+    """The windows of these detectors. A finding empties the window that it came from."""
+
+    def __init__(self) -> None:
+        summed = (Detector.RATE, Detector.MASS_DELETE, Detector.RANSOMWARE)
+        self._counts: dict[Detector, Counts] = {one: Counts(TABLE[one].seconds) for one in summed}
+        self._listed = Members(TABLE[Detector.LISTING_SWEEP].seconds)
+        self._regranted = Counts(PRIVILEGE_SECONDS)
+
+    def judge(self, round_: Round, use: Use) -> None:
+        address, network = cidrs_of(use.address)
+        caller = Subject(who=use.who, credential=use.credential, place=address)
+        # Whoever holds a presigned URL has proved nothing about the account's networks.
+        new = bool(use.who and network) and not use.presigned and _learn(round_, caller, network)
+        if use.regranted:
+            _ = self._regranted.add(use.bucket, 1, round_.now_ms)
+        # What comes from a new network is counted apart, so that the owner's own work neither adds to it nor hides it.
+        account = f"{use.who or address} {new}"
+        amounts = (
+            (Detector.RATE, f"{account} {use.credential}", use.requests),
+            (Detector.MASS_DELETE, account, use.deletes),
+            (Detector.RANSOMWARE, account, use.scrambled),
+        )
+        for detector, counted, amount in amounts:
+            if not amount or not round_.watches(detector, caller):
+                continue
+            cause = self._change_of_privileges(round_, use) if detector is Detector.MASS_DELETE else ""
+            if cause or detector is not Detector.MASS_DELETE:
+                total = self._counts[detector].add(counted, amount, round_.now_ms)
+                if _is_reported(round_, detector, use, total, new=new, cause=cause):
+                    self._counts[detector].forget(counted)
+        foreign = use.listed and use.bucket and (not use.who or round_.directory.owner(use.bucket) != use.who)
+        if foreign and round_.watches(Detector.LISTING_SWEEP, caller):
+            total = self._listed.add(account, use.bucket, round_.now_ms)
+            if _is_reported(round_, Detector.LISTING_SWEEP, use, total, new=new):
+                self._listed.forget(account)
+
+    def _change_of_privileges(self, round_: Round, use: Use) -> str:
+        """Returns what has lately given the caller new powers, or nothing."""
+        if self._regranted.total(use.bucket, round_.now_ms):
+            return "the access to the bucket was changed"
+        credential = round_.directory.credential(use.credential) if use.credential else None
+        if credential is None or round_.now_ms - credential.created_ms > PRIVILEGE_SECONDS * 1000:
+            return ""
+        if 0 < round_.familiar(use.who).since_ms < credential.created_ms:
+            return "the account got this key"
+        young = round_.now_ms - credential.admin_since_ms <= PRIVILEGE_SECONDS * 1000
+        if young and any(one.admin_since_ms < credential.admin_since_ms for one in round_.directory.admins()):
+            return "this administrator was made"
+        return ""
+
+
+def _learn(round_: Round, caller: Subject, network: str) -> bool:
+    """Makes the network familiar to the caller's account. Returns whether it is new."""
+    before = round_.familiar(caller.who)
+    after = before.seen(network, round_.now_ms)
+    new = after.is_new(network, round_.now_ms, learning_seconds=round_.policy.learning_seconds)
+    if after is not before and len(round_.learnt) < CHANGES_MAX:
+        round_.learnt[caller.who] = after
+        if new and not before.knows(network, round_.now_ms) and round_.watches(Detector.NEW_NETWORK, caller):
+            subject = Subject(who=caller.who, credential=caller.credential, place=network)
+            text = "the account was used from this network for the first time"
+            round_.report(Detector.NEW_NETWORK, subject, text, address=caller.place)
+    return new
+
+
+def _is_reported(round_: Round, detector: Detector, use: Use, total: int, *, new: bool, cause: str = "") -> bool:
+    """Reports a total that has reached its limit, and returns whether it has."""
+    if total < round_.policy.limits[detector]:
+        return False
+    address = cidrs_of(use.address)[0]
+    subject = Subject(who=use.who, credential=use.credential, place="" if use.who else address)
+    text = f"{_COUNTED[detector].format(total)} {within(detector)}"
+    text += (f" after {cause}" if cause else "") + (", from a network that is new to the account" if new else "")
+    round_.report(detector, subject, text, address=address, bucket=use.bucket, new_network=new)
+    return True

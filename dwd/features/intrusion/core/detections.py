@@ -11,8 +11,7 @@ from collections.abc import Sequence
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
-from dwd.features.intrusion.core.directory import Directory
-from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.directory import Directory, KnownNetworks
 from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_allowed
 from dwd.features.intrusion.core.settings import Policy
 

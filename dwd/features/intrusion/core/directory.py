@@ -1,12 +1,61 @@
-"""What the monitor needs to know of accounts and buckets."""
+"""What the monitor needs to know of accounts and buckets.
+
+That includes the networks from which an account has signed in. A brute-force attack cannot lock it out of them.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Protocol
 
 from dwd.base.frozen import frozen
-from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.base.units import DAY_SECONDS
+
+NETWORKS_MAX = 32
+"""An account with this many networks is used from everywhere. It learns no more until one is forgotten."""
+NEW_MS = DAY_SECONDS * 1000
+"""A network counts as new for this long after its first use."""
+RENEW_MS = 7 * DAY_SECONDS * 1000
+"""The last use is stored only this often, so steady traffic causes few writes."""
+FORGET_MS = 90 * DAY_SECONDS * 1000
+
+
+@frozen
+class Network:
+    network: str
+    first_ms: int
+    last_ms: int
+
+
+@frozen
+class KnownNetworks:
+    """A record in the control group. `since_ms` is the time of the account's first request, or 0 before it."""
+
+    since_ms: int = 0
+    networks: tuple[Network, ...] = ()
+
+    def knows(self, network: str, now_ms: int) -> bool:
+        return any(one.network == network for one in self.recent(now_ms))
+
+    def is_new(self, network: str, now_ms: int, *, learning_seconds: int) -> bool:
+        """Returns whether the network was first used within a day, and after the account's learning period."""
+        after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
+        return any(one.network == network and one.first_ms > after_ms for one in self.networks)
+
+    def seen(self, network: str, now_ms: int) -> KnownNetworks:
+        """Returns the record after a use, or the same object if nothing needs to be stored."""
+        recent = self.recent(now_ms)
+        known = next((one for one in recent if one.network == network), None)
+        if known is None and len(recent) < NETWORKS_MAX:
+            learnt = Network(network=network, first_ms=now_ms, last_ms=now_ms)
+            return KnownNetworks(since_ms=self.since_ms or now_ms, networks=(*recent, learnt))
+        if known is None or now_ms - known.last_ms < RENEW_MS:
+            return self
+        return replace(self, networks=tuple(replace(one, last_ms=now_ms) if one is known else one for one in recent))
+
+    def recent(self, now_ms: int) -> tuple[Network, ...]:
+        return tuple(one for one in self.networks if now_ms - one.last_ms < FORGET_MS)
 
 
 @frozen

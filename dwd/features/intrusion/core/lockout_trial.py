@@ -8,8 +8,7 @@ from dwd.base.work import finish
 from dwd.features.intrusion.core.activity import Failures
 from dwd.features.intrusion.core.brute_force import SignInDetectors
 from dwd.features.intrusion.core.detections import Round
-from dwd.features.intrusion.core.directory import Credential
-from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.directory import Credential, KnownNetworks
 from dwd.features.intrusion.core.lockouts import Lockouts
 from dwd.features.intrusion.core.settings import Policy
 

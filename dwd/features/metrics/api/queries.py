@@ -8,8 +8,14 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.features.metrics import catalogue
-from dwd.features.metrics.api.cluster import SPAN_SECONDS, ClusterHistory
-from dwd.features.metrics.api.messages import query_message, query_of, require_modest, span_of
+from dwd.features.metrics.api.cluster import (
+    SPAN_SECONDS,
+    ClusterHistory,
+    query_message,
+    query_of,
+    require_modest,
+    span_of,
+)
 from dwd.features.metrics.evaluation import VALUES_A_PIECE, too_large
 from dwd.features.metrics.promql import duration, promql
 from dwd.pb.admin.v1 import metrics_pb2 as pb

@@ -1,4 +1,4 @@
-"""The job "upgrade.regions" takes one region at a time: it moves traffic away, upgrades, and moves traffic back.
+"""The job "upgrade.regions" plans a rollout. Region by region, it moves traffic away, upgrades, and moves it back.
 
 The stored rollout is the desired state, and every poll resends it to the region. So any runner can resume anywhere.
 Invariant: the job lowers the weight of one region at a time, and restores it however the job ends.
@@ -6,22 +6,25 @@ Invariant: the job lowers the weight of one region at a time, and restores it ho
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import TypeVar, assert_never
 
-from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, SafetyRefused, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
-from dwd.base.json_form import from_json
+from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
-from dwd.base.units import format_duration
+from dwd.base.units import first_few, format_duration
 from dwd.features.upgrade.core.values import Phase
 from dwd.features.upgrade.regions.agent import RegionAgent
-from dwd.features.upgrade.regions.core.claims import SUPERSEDED, takers
+from dwd.features.upgrade.regions.core.claims import SUPERSEDED, has_clients, takers
 from dwd.features.upgrade.regions.core.spec import RolloutSpec, parse_rollout_spec
 from dwd.features.upgrade.regions.core.traffic_ramp import advance_ramp
 from dwd.features.upgrade.regions.core.values import (
     FULL,
+    RAMP_WEIGHTS,
     REGIONS,
     UPGRADED,
     RegionalRollout,
@@ -38,20 +41,23 @@ from dwd.features.upgrade.regions.messages import (
     RollRegion,
     SteerRegion,
 )
-from dwd.features.upgrade.regions.planner import TOO_OLD, plan_rollout, region_errors
 from dwd.features.upgrade.regions.store import RolloutStore
+from dwd.features.upgrade.roll import NOTHING_TO_DO
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.regions.failover.context import FailoverContext
-from dwd.regions.failover.job_spec import lacking
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.job_spec import lacking, overridden
 from dwd.regions.failover.planned import CLOSE_BEHIND_MS
-from dwd.regions.membership.ports import Ask
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask
 
 A = TypeVar("A")
 
 LOOK_SECONDS = 2.0
 LEAVE_SECONDS_MAX = 60
 """Clients get as long to leave as a weight is held, but no longer than this. DNS needs that much."""
+CLAIM = "claim the regions"
+TOO_OLD = "upgrade.region_too_old"
 
 
 class RegionsKind:
@@ -260,3 +266,82 @@ def _rolling(name: str, progress: RegionProgress) -> str:
     if progress.phase == Phase.STOPPED:
         return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back there"
     return f"the upgrade of {name}: {progress.phase or 'starting'}"
+
+
+@frozen
+class _Turn:
+    leg: RegionStep | None
+    """None for a region that runs the release already."""
+    line: str
+    warnings: Sequence[str] = ()
+
+
+async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: FailoverContext, *, force: bool) -> JobPlan:
+    """Returns the plan. Raises NotFound, SafetyRefused, and whatever any region's pre-flight raises."""
+    matrix = await failover.matrix()
+    turns = [
+        await _turn(region, spec, agent, failover, matrix, force=force) for region in spec.turns(matrix.federation)
+    ]
+    legs = tuple(one.leg for one in turns if one.leg is not None)
+    if not legs:
+        message = f"these regions run {spec.target} already"
+        raise SafetyRefused(NOTHING_TO_DO, message, hint="see `dwctl upgrade status` in each")
+    lines = [one.line for one in turns]
+    if not all(leg.in_place for leg in legs):
+        ladder, gates = "-".join(map(str, RAMP_WEIGHTS)), ", ".join(map(str, spec.gates))
+        lines.append(f"clients come back by {ladder} %, each held for {format_duration(spec.hold_seconds)} on the SLOs")
+        lines.append(f"these weights wait for an approval: {gates} %" if gates else "no weight waits for an approval")
+    return JobPlan(
+        steps=(CLAIM, *(f"region {leg.region}" for leg in legs)),
+        lines=tuple(lines),
+        warnings=tuple(warning for one in turns for warning in one.warnings),
+        details=to_json(RegionalRollout(job=0, target=spec.target, legs=legs)),
+    )
+
+
+@contextmanager
+def region_errors(region: Region) -> Iterator[None]:
+    """Adds the region's name to errors raised in the block."""
+    try:
+        yield
+    except DwError as error:
+        if error.code == UNKNOWN_METHOD:
+            raise SafetyRefused(
+                TOO_OLD,
+                f"no node at the endpoints of region {region.name} knows upgrades",
+                hint="switch one of them by hand: `dwd slot activate RELEASE`",
+            ) from error
+        if region.name not in error.message.split():
+            error.message = f"in region {region.name}: {error.message}"
+        raise
+
+
+async def _turn(
+    region: Region, spec: RolloutSpec, agent: RegionAgent, failover: FailoverContext, matrix: Matrix, *, force: bool
+) -> _Turn:
+    name = region.name
+    try:
+        with region_errors(region):
+            plan = await agent.ask(region, PlanRegion(arguments=spec.roll))
+    except (Unavailable, DeadlineExceeded) as error:
+        hint = "bring it back, or name the others with --region and upgrade it later"
+        raise SafetyRefused("upgrade.region_unreachable", error.message, hint=hint) from error
+    if plan.upgraded:
+        return _Turn(leg=None, line=f"{name} runs {spec.target} already")
+    warnings = [f"{name}: {warning}" for warning in plan.warnings]
+    if has_clients(region):
+        others = takers(matrix, region)
+        if not (danger := await _why_clients_stay(region, others, failover, matrix)):
+            line = f"{name} sends its clients to the other regions, and is upgraded to {spec.target}"
+            return _Turn(leg=RegionStep(region=name), line=line, warnings=warnings)
+        danger += f", so {name} keeps its clients while it is upgraded"
+        warnings.append(overridden("upgrade.no_stand_in", danger, "see `dwctl region health`", force=force))
+    line = f"{name} is upgraded to {spec.target} with its weight as it is"
+    return _Turn(leg=RegionStep(region=name, in_place=True), line=line, warnings=warnings)
+
+
+async def _why_clients_stay(region: Region, others: Sequence[Region], failover: FailoverContext, matrix: Matrix) -> str:
+    if not others:
+        return "no other region can take its clients"
+    found = await failover.gate.standing(matrix.federation.charter, region, *others, without_accounts=True)
+    return f"no other region holds the buckets {first_few(found.stranded)}" if found.stranded else ""

@@ -32,8 +32,8 @@ from dwd.meta.core.control.commands import (
     QuotaCommand,
     RemoteCommand,
 )
-from dwd.meta.core.control.events import event_writer
 from dwd.meta.core.control.events import implied as events
+from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.protections import local as protections
 from dwd.meta.core.control.records import table as records
@@ -65,14 +65,14 @@ _NodeCommand = (
 def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fence | None = None) -> Receipt:
     """Raises the DwError the command earned, before its first write. `fence` names the job that sent it."""
     if isinstance(command, RecordEvent):
-        return event_writer.record_event(control, command, at, fence)
+        return table.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
     implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
     happening, before = events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)
     if control.tx.changes() != before:
-        _ = event_writer.write(control, happening, at, fence)
+        _ = table.write(control, happening, at, fence)
     for done in (*implied, command):
         local_changes.track(control, done, at)
     for one in protected:

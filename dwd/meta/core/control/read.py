@@ -5,22 +5,14 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.base.errors import VersionRefused
-from dwd.base.ids import ClusterId, DeviceId, LayoutEpoch, NodeId, Stamp
+from dwd.base.ids import ClusterId, DeviceId, JobId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Tier
 from dwd.base.versions import Versioning
-from dwd.meta.core.control import (
-    api_tokens,
-    authorities,
-    documents,
-    keys,
-    operators,
-    queries,
-    read_jobs,
-    remotes,
-    reshardings,
-)
+from dwd.meta.core.control import api_tokens, authorities, documents, keys, operators, queries, remotes, reshardings
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
+from dwd.meta.core.control.job_rows import OVER, JobRow, JobState, decode_arguments, decode_plan
+from dwd.meta.core.control.queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords
 from dwd.meta.core.control.replication import apply as shared
@@ -49,12 +41,17 @@ from dwd.meta.core.control.rows import (
 )
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import GetSettingsHistory
-from dwd.meta.core.control.slo_counters import read as tallies
+from dwd.meta.core.control.slo_counters import table
 from dwd.meta.core.control.slo_counters.commands import ListTallies, SumTallies
 from dwd.meta.core.query import Query
 from dwd.meta.core.tx import Reader, Row
 
 PAGE_MAX = 1_000
+JOBS_PAGE_MAX = 100
+_COLUMNS = (
+    "SELECT job, kind, arguments, plan, plan_hash, state, step, done, total, blocker, cursor, result, error_code,"
+    " error, runner, epoch, lease_until, attempts, asked_by, created, updated FROM jobs"
+)
 
 
 def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
@@ -91,7 +88,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.ListRemotes():
             return remotes.remotes(reader)
         case SumTallies() | ListTallies():
-            return tallies.answer(reader, query)
+            return table.answer(reader, query)
         case ListRecords():
             return records.page(reader, query)
         case ListEvents() | GetEvent():
@@ -99,9 +96,9 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.GetJoinToken():
             return join_token(reader, query.token)
         case queries.GetJob():
-            return read_jobs.job(reader, query.job)
+            return job(reader, query.job)
         case queries.ListJobs():
-            return read_jobs.jobs(reader, query)
+            return jobs(reader, query)
         case _ if isinstance(query, FederationQuery):
             return shared.answer(reader, query)
         case _:
@@ -318,3 +315,52 @@ def join_token(reader: Reader, token: str) -> queries.JoinTokenAnswer:
         token=row[0], digest=row[1], expires_unix_ms=row[2], used_by=None if row[3] is None else NodeId(row[3])
     )
     return queries.JoinTokenAnswer(token=found)
+
+
+def job(reader: Reader, wanted: JobId) -> JobAnswer:
+    row = reader.row(_COLUMNS + " WHERE job = ?", (wanted,))
+    return JobAnswer(job=None if row is None else _job(row))
+
+
+def jobs(reader: Reader, query: ListJobs) -> JobsAnswer:
+    limit = max(1, min(query.limit, JOBS_PAGE_MAX))
+    rows = list(
+        reader.rows(
+            _COLUMNS + " WHERE (?1 = 0 OR job < ?1) AND (?2 OR state NOT IN (?3, ?4, ?5)) AND (?6 = '' OR kind = ?6)"
+            " ORDER BY job DESC LIMIT ?7",
+            (query.before, int(query.over), *OVER, query.kind, limit + 1),
+        )
+    )
+    return JobsAnswer(jobs=tuple(_job(row) for row in rows[:limit]), more=len(rows) > limit)
+
+
+def live_jobs(reader: Reader) -> tuple[JobRow, ...]:
+    """Oldest first."""
+    rows = reader.rows(_COLUMNS + " WHERE state NOT IN (?, ?, ?) ORDER BY job", OVER)
+    return tuple(_job(row) for row in rows)
+
+
+def _job(row: Row) -> JobRow:
+    return JobRow(
+        job=JobId(row[0]),
+        kind=row[1],
+        arguments=decode_arguments(row[2]),
+        plan=decode_plan(row[3]),
+        plan_hash=row[4],
+        state=JobState(row[5]),
+        step=row[6],
+        done=row[7],
+        total=row[8],
+        blocker=row[9],
+        cursor=row[10],
+        result=row[11],
+        error_code=row[12],
+        error=row[13],
+        runner=NodeId(row[14]),
+        epoch=row[15],
+        lease_until=row[16],
+        attempts=row[17],
+        asked_by=row[18],
+        created=Stamp(row[19]),
+        updated=Stamp(row[20]),
+    )

@@ -1,4 +1,4 @@
-"""Takes a group's tables one version up or down, in one entry.
+"""Takes a group's tables one version up or down, in one entry, and decides which command comes next.
 
 Invariant: a step that is refused changes nothing. A group leaves a version upwards only with all its walks done.
 """
@@ -8,13 +8,24 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import stamp_ms
 from dwd.base.migrations import checksum_changed
 from dwd.meta.core.migrations import applied_table, backfill, commands
-from dwd.meta.core.migrations.commands import LedgerRow, MigrationStage
+from dwd.meta.core.migrations.backfill import due
+from dwd.meta.core.migrations.commands import (
+    FAILED,
+    Ledger,
+    LedgerRow,
+    LowerVersion,
+    MigrateRows,
+    MigrationCommand,
+    MigrationStage,
+    SetVersion,
+)
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.tx import At, Reader, StatementFailed, Tx, has_table
+from dwd.meta.core.versions import Versions
 
 BY_CHARACTERS_MAX = 256
 
@@ -92,3 +103,40 @@ def _failing(tx: Tx, migration: Migration) -> Iterator[None]:
             yield
     except StatementFailed as error:
         raise Conflict(commands.FAILED, f"{migration.description} fails: {error.message}") from error
+
+
+class Stepper:
+    """Decides which command takes a group closer to a version. The job follows it, and so does a dry run on a copy.
+
+    One group's way to `target`, upwards or downwards. Only the size of the next batch is kept here.
+    """
+
+    def __init__(self, known: Versions, target: int, *, batch_rows: int, by: str = "") -> None:
+        self._known, self._target, self._by = known, target, by
+        self._limit = self._batch_rows = batch_rows
+
+    def next(self, ledger: Ledger) -> SetVersion | MigrationCommand | None:
+        """Returns None once the group is there. Raises VersionRefused for a checksum that has changed."""
+        require_unchanged(self._known.migrations, ledger.rows, "the ledger of a group")
+        backward = ledger.version > self._target
+        if waiting := due(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
+            return MigrateRows(number=waiting[0].number, limit=self._limit, backward=backward)
+        if backward:
+            return LowerVersion(version=ledger.version - 1)
+        if ledger.version < self._target:
+            return SetVersion(
+                version=ledger.version + 1, by=self._by, checksum=self._known.checksum(ledger.version + 1)
+            )
+        return None
+
+    def passed(self, batch_rows: int | None = None) -> None:
+        """The last command took effect. Batches grow back to their size, or to this new one."""
+        self._batch_rows = batch_rows or self._batch_rows
+        self._limit = min(self._batch_rows, 2 * self._limit)
+
+    def narrows(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:
+        """Returns whether to try again with half the batch. So the last refusal names the very row that fails."""
+        if error.code != FAILED or not isinstance(command, MigrateRows) or command.limit == 1:
+            return False
+        self._limit = command.limit // 2
+        return True

@@ -19,7 +19,6 @@ from dwd.meta.core.shard import (
     read_changes,
     read_objects,
     read_uploads,
-    read_versions,
 )
 from dwd.meta.core.shard.bundles import read as read_bundles
 from dwd.meta.core.shard.bundles.commands import FindBundle, FindNames, NextDueBundle
@@ -110,7 +109,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.ListObjects():
             return read_objects.list_objects(reader, query)
         case queries.ListVersions():
-            return read_versions.list_versions(reader, query)
+            return read_objects.list_versions(reader, query)
         case ScanObjects():
             return read_scanning.scan(reader, query)
         case commands.AgedVersions():

@@ -6,7 +6,6 @@ from typing import assert_never
 
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import (
-    abandoned,
     archive,
     blocks,
     bucket_deletion,
@@ -170,9 +169,9 @@ def _keep_house(
 ) -> Receipt:
     match command:
         case commands.ExpireAbandoned():
-            return abandoned.expire_abandoned(shard, command, at)
+            return expire.expire_abandoned(shard, command, at)
         case commands.TrimTombstones():
-            return abandoned.trim_tombstones(shard, command, at)
+            return expire.trim_tombstones(shard, command, at)
         case commands.SealBucket():
             return bucket_deletion.seal_bucket(shard, command, at)
         case commands.UnsealBucket():

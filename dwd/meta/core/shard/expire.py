@@ -1,4 +1,4 @@
-"""ExpireVersions: what lifecycle rules delete, if it still is what it was when they were asked.
+"""Deletes what is old: versions that lifecycle rules expire, abandoned lists and uploads, completions and deletions.
 
 Hazard: between the look and the command anybody may write, delete or lock. A version that was noncurrent may be the
 latest again, because the one before it was deleted: so the versions in front of it are counted here once more.
@@ -10,8 +10,9 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import Versioning
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import objects, versions
-from dwd.meta.core.shard.commands import EXPIRED_MAX, Expired, ExpireVersions
+from dwd.meta.core.shard import completed, drain, objects, versions
+from dwd.meta.core.shard.commands import EXPIRED_MAX, ExpireAbandoned, Expired, ExpireVersions, TrimTombstones
+from dwd.meta.core.shard.drain import DRAIN_LIMIT_MAX
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
@@ -56,3 +57,48 @@ def _delete(shard: Shard, bucket: str, key: bytes, found: versions.Version, at: 
 def _has_newer(shard: Shard, bucket: str, key: bytes, found: versions.Version, count: int) -> bool:
     """Whether so many versions of the key, or more, are newer."""
     return count <= 0 or shard.tx.row(_NEWER, (bucket, key, found.stamp, count - 1)) is not None
+
+
+def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
+    """Give up lists and uploads that nobody touched for long, and forget what completed uploads came to."""
+    if not 0 < command.limit <= DRAIN_LIMIT_MAX:
+        raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
+    if shard.trims():  # an upload of the sibling must not let go of its blocks before they are claimed
+        return Receipt(index=at.index, stamp=at.stamp)
+    lists = list(
+        shard.tx.rows(
+            "SELECT list FROM lists WHERE held = 0 AND touched < ? ORDER BY touched, list LIMIT ?",
+            (command.lists_before, command.limit),
+        )
+    )
+    for (target,) in lists:
+        drain.give_up_list(shard, target)
+    uploads = list(
+        shard.tx.rows(
+            "SELECT bucket, key, upload FROM uploads WHERE touched < ? ORDER BY touched, bucket, key, upload LIMIT ?",
+            (command.uploads_before, command.limit - len(lists)),
+        )
+    )
+    for bucket, key, upload in uploads:
+        drain.give_up_upload(shard, bucket, key, upload)
+    count = len(lists) + len(uploads)
+    count += completed.forget(shard, command.uploads_before, command.limit - count)
+    return Receipt(index=at.index, stamp=at.stamp, count=count, more=count == command.limit)
+
+
+def trim_tombstones(shard: Shard, command: TrimTombstones, at: At) -> Receipt:
+    """Forget deletions, the oldest first: what is forgotten is a prefix of the feed."""
+    if not 0 < command.limit <= DRAIN_LIMIT_MAX:
+        raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
+    rows = list(
+        shard.tx.rows(
+            "SELECT bucket, key, changed, stamp FROM tombstones ORDER BY changed LIMIT ?",
+            (command.limit,),
+        )
+    )
+    gone = [row for row in rows if row[3] < command.before]
+    for bucket, key, _, _ in gone:
+        shard.tx.run("DELETE FROM tombstones WHERE bucket = ? AND key = ?", (bucket, key))
+    if gone:
+        shard.tx.run("UPDATE counters SET value = ? WHERE name = 'feed_start'", (gone[-1][2],))
+    return Receipt(index=at.index, stamp=at.stamp, count=len(gone), more=len(gone) == command.limit)

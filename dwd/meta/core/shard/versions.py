@@ -36,7 +36,7 @@ from dwd.base.versions import (
     is_draft,
 )
 from dwd.meta.core.shard import objects
-from dwd.meta.core.shard.outbox import edits
+from dwd.meta.core.shard.outbox import recorder
 from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
 from dwd.meta.core.shard.replication import local_writes, version_notes
 from dwd.meta.core.shard.state import Shard
@@ -283,7 +283,7 @@ def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: 
     """Change the headers in the version's rows, wherever it stands."""
     if shard.outbox.watches(bucket):
         old, version = found.content, found.name if found.stored else CURRENT
-        for edit in edits.changes(old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag):
+        for edit in recorder.changes(old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag):
             shard.outbox.add(bucket, key, edit)
     shard.history.touch(bucket, key, found.name)
     change = "SET headers = ?, changed = ? WHERE bucket = ? AND key = ?"

@@ -1,4 +1,4 @@
-"""Which address of a node to use: the one that the control group committed, or a newer one that the node itself told.
+"""Chooses which address of a node to use, the committed one or a newer one that it told, and which to try in a round.
 
 A *hint* is a node's own word, proven by its certificate: it is used at once, and the higher incarnation wins. A *lead*
 is what somebody else says of a node: it is never used, only asked at, and becomes a hint when the node answers there.
@@ -12,7 +12,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
@@ -25,6 +25,8 @@ OUTBID_MAX = 1 << 45
 """The most by which a node lets gossip raise its own incarnation: a thousand years in milliseconds. So a lying member
 cannot exhaust the numbers.
 """
+ASKED_MAX = 32
+"""The most addresses in one round. The rest follow in later rounds."""
 
 
 @frozen
@@ -152,3 +154,27 @@ def outbid(own: Hint, heard: Hint) -> Hint:
 
 def _bounded(incarnation: int) -> int:
     return min(max(incarnation, 1), INCARNATION_MAX)
+
+
+@frozen
+class Candidate:
+    """An address to try, and the node expected there. None accepts any node."""
+
+    address: str
+    node: NodeId | None
+
+
+def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
+    """Returns every address where one of `nodes` may be, then the seeds that are not among them."""
+    found = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
+    taken = {place.address for place in found}
+    found += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
+    return tuple(found)
+
+
+def turn(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
+    """Returns the addresses for round `number`: all if they are few, or else the next ASKED_MAX."""
+    if len(found) <= ASKED_MAX:
+        return tuple(found)
+    start = number * ASKED_MAX % len(found)
+    return (*found[start:], *found[:start])[:ASKED_MAX]

@@ -9,8 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base.units import DAY_MS
-from dwd.features.backup.core.retention import Retention
-from dwd.features.backup.maintenance.core.retention_plan import plan_retention
+from dwd.features.backup.core.retention import Retention, plan_retention
 
 NOW = 1_800_000_000_000
 COUNTS = ("last", "daily", "weekly", "monthly", "yearly", "point_in_time_days")

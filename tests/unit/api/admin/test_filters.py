@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.features.alerting.core.typed_matchers import checked_matchers
 from dwd.features.alerting.rules.table import all_rules
-from dwd.features.audit.api.filters import OWN_ACTIONS, AuditFilters
+from dwd.features.audit.api.servicer import OWN_ACTIONS, AuditFilters
 from dwd.features.audit.recording.core.queries import Page, Query
 
 ROOT = Path(__file__).parents[4]

@@ -83,7 +83,7 @@ async def test_only_finished_purges_are_forgotten(tmp_path: Path, monkeypatch: p
 async def test_purge_waits_for_a_block_without_a_row(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fate: str
 ) -> None:
-    monkeypatch.setattr("dwd.blocks.devices.orphan_search.PAGE", 2)
+    monkeypatch.setattr("dwd.blocks.devices.purges.PAGE", 2)
     async with SmallDevice(tmp_path, 128 * MIB) as small:
         for _ in range(3):
             await small.put(b"lives")
@@ -97,7 +97,7 @@ async def test_purge_waits_for_a_block_without_a_row(
             small.stored[copy] = SECRET
         elif fate == "is discarded":
             await small.device.delete([key(copy)])
-        monkeypatch.setattr("dwd.blocks.devices.orphan_search.SETTLE_SECONDS", 0)
+        monkeypatch.setattr("dwd.blocks.devices.purges.SETTLE_SECONDS", 0)
         await small.settle()
         if fate == "stays":
             with pytest.raises(Conflict, match="no row names"):

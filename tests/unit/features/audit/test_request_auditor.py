@@ -7,14 +7,16 @@ import re
 import pytest
 
 from dwd.base.errors import Busy, InvalidArgument, PermissionDenied, Unauthenticated
-from dwd.features.audit.recording.hook.refusals import (
+from dwd.features.audit.recording.hook.request_auditor import (
+    KEY_USE_SECONDS,
+    REFUSALS_SECONDS,
     SINGLES_MAX,
     SINGLES_PER_SOURCE,
     SOURCES_MAX,
     STRANGERS_BYTES_A_PERIOD,
     STRANGERS_BYTES_MAX,
+    STRANGERS_IN_VAIN_MAX,
 )
-from dwd.features.audit.recording.hook.request_auditor import KEY_USE_SECONDS, REFUSALS_SECONDS, STRANGERS_IN_VAIN_MAX
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.node.gateway_workers.requests import FinishedRequests, decode_finished, is_suspect
 from tests.unit.net.middleware.conftest import Watched

@@ -12,7 +12,7 @@ import pytest
 from dwd.base.machine import Fallback
 from dwd.blocks.isal import PyeclibMath
 from dwd.features.diagnosis.core.checks.fast_paths import EFFECTS
-from dwd.features.diagnosis.file_system import disk_fallbacks
+from dwd.features.diagnosis.installation import disk_fallbacks
 from dwd.net.http.http import acknowledged_bytes, counts_acknowledged_bytes
 from dwd.node.fallbacks import process_fallbacks
 from dwd.runtime import libc, portable

@@ -15,10 +15,9 @@ from dwd.base.errors import DeadlineExceeded, NoSpace, StorageFailed
 from dwd.base.machine import Listener
 from dwd.base.units import MIB
 from dwd.features.diagnosis import benchmarks, system
+from dwd.features.diagnosis.api.bundle_files import stacks
 from dwd.features.diagnosis.core import normal
-from dwd.features.diagnosis.installation import Examiner
-from dwd.features.diagnosis.probes import Probes
-from dwd.features.diagnosis.stacks import stacks
+from dwd.features.diagnosis.installation import Examiner, Probes
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.installation import Installation

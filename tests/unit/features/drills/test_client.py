@@ -8,7 +8,14 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.features.drills.scenarios.client import CHECK_SECONDS, CHECKS_IN_A_ROW, PROBES, Balancer, Client, meanwhile
+from dwd.features.drills.scenarios.region_failover import (
+    CHECK_SECONDS,
+    CHECKS_IN_A_ROW,
+    PROBES,
+    Balancer,
+    Client,
+    meanwhile,
+)
 from tests.fakes.virtual_time import VirtualClock, run_virtually
 
 CONFIGURATION = Path(__file__).parents[4] / "deploy/haproxy/regions.cfg"

@@ -8,9 +8,8 @@ import random  # noqa: TID251 - seeded contents
 
 import pytest
 
-from dwd.features.intrusion.core.activity import USES_MAX
-from dwd.features.intrusion.core.known_networks import FORGET_MS, NETWORKS_MAX
-from dwd.features.intrusion.core.overwrites import Overwrites, looks_encrypted
+from dwd.features.intrusion.core.activity import USES_MAX, Overwrites, looks_encrypted
+from dwd.features.intrusion.core.directory import FORGET_MS, NETWORKS_MAX
 from dwd.features.intrusion.core.windows import CELLS_MAX, Counts, Members
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED
 from dwd.net.middleware.request import SAMPLE_BYTES, Effect, Interface, Request

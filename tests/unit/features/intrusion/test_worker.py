@@ -10,10 +10,10 @@ import pytest
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.features.intrusion import operations
+from dwd.features.intrusion import api
 from dwd.features.intrusion.core.activity import Report
 from dwd.features.intrusion.core.detectors import Detector
-from dwd.features.intrusion.core.known_networks import KnownNetworks, Network
+from dwd.features.intrusion.core.directory import KnownNetworks, Network
 from dwd.features.intrusion.core.lockouts import Allowance
 from dwd.features.intrusion.detection_log import DetectionLog
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT
@@ -162,7 +162,7 @@ async def test_admin_is_the_last_when_the_other_is_disabled(nodes: Nodes) -> Non
             CreateUser(name=name, admin=True), CreateAccessKey(access_key=name, user=name, sealed_secret=b"")
         )
     await nodes.guess(6, "a")
-    await operations.unlock(nodes.monitors[1].store, "user/a", CLOCK.unix_ms())
+    await api.unlock(nodes.monitors[1].store, "user/a", CLOCK.unix_ms())
     await nodes.change(SetUserState(name="b", standing=Standing.DISABLED))
     await nodes.guess(6, "a")
     assert [act.after[:4] for act in nodes.trail.acts] == ["lock", "slow"]
@@ -170,7 +170,7 @@ async def test_admin_is_the_last_when_the_other_is_disabled(nodes: Nodes) -> Non
 
 async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(nodes: Nodes) -> None:
     store, now_ms = nodes.monitors[1].store, CLOCK.unix_ms()
-    allow = partial(operations.allow, store, detectors=(), until_ms=0, comment="why", author="op", now_ms=now_ms)
+    allow = partial(api.allow, store, detectors=(), until_ms=0, comment="why", author="op", now_ms=now_ms)
     await nodes.guess(6)
     await nodes.change(SetSetting(name="security.monitor", value="off"))
     assert nodes.send(1, failure=WRONG) == WRONG
@@ -178,12 +178,12 @@ async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(n
     assert (await allow("203.0.113.9/24")).target == "203.0.113.0/24"
     nodes.follow()
     assert nodes.send(1, failure=WRONG) == WRONG
-    await operations.disallow(store, "203.0.113.0/24")
+    await api.disallow(store, "203.0.113.0/24")
     nodes.follow()
     assert nodes.send(1) == LOCKED_OUT
     with pytest.raises(NotFound):
-        await operations.unlock(store, "203.0.114.0/24", now_ms)
-    assert len(await operations.unlock(store, "0.0.0.0/0", now_ms)) == 1
+        await api.unlock(store, "203.0.114.0/24", now_ms)
+    assert len(await api.unlock(store, "0.0.0.0/0", now_ms)) == 1
     nodes.follow()
     assert not nodes.send(1)
     for bad in (allow("ann"), allow("a\n"), allow("KEYU", comment=""), allow("KEYU", detectors=["nothing"])):
@@ -194,13 +194,13 @@ async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(n
 
 async def test_allowance_for_sql_is_kept_where_a_release_without_sql_does_not_read(nodes: Nodes) -> None:
     store = nodes.monitors[1].store
-    allow = partial(operations.allow, store, "user/ann", until_ms=0, comment="why", author="op", now_ms=1)
+    allow = partial(api.allow, store, "user/ann", until_ms=0, comment="why", author="op", now_ms=1)
     for detectors in (["ransomware"], ["sql_injection"], ["ransomware"], ["ransomware", "sql_injection"]):
         made = await allow(detectors=detectors)
         earlier = Records("security.allowed", Allowance, meta=nodes.meta, clock=CLOCK)
         assert [kept.value async for kept in earlier.each()] == ([] if "sql_injection" in detectors else [made])
         assert store.allowances() == [made]
-    assert await operations.disallow(store, "user/ann") == made
+    assert await api.disallow(store, "user/ann") == made
     assert not store.allowances()
 
 

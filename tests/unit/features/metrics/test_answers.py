@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.features.metrics import evaluation, sampling
+from dwd.features.metrics import evaluation, recent
 from dwd.features.metrics.promql import promql
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Combine, Match, Matcher, Query, Read, Span
@@ -101,7 +101,7 @@ async def test_histogram_gives_quantile_mean_and_count(node: HistoryNode) -> Non
 async def test_largest_metric_loses_series_when_there_are_too_many(
     node: HistoryNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sampling, "SERIES_MAX", 10)
+    monkeypatch.setattr(recent, "SERIES_MAX", 10)
     node.levels = {"a": 1, "b": 1}
     for bucket in range(50):
         node.requests.add(bucket=bucket)

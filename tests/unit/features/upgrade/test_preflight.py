@@ -23,9 +23,8 @@ from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.features.diagnosis.core.machine import Disk
 from dwd.features.slo.core.budgets import BudgetStatus
 from dwd.features.upgrade import preflight as gathering
-from dwd.features.upgrade.core import candidate, preflight
-from dwd.features.upgrade.core.candidate import NodeInspection
-from dwd.features.upgrade.core.preflight import Check, Credential, Daemon
+from dwd.features.upgrade.core import preflight
+from dwd.features.upgrade.core.preflight import Check, Credential, Daemon, NodeInspection
 from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpec
 from dwd.meta.core.control.job_rows import JobPlan
 from dwd.meta.core.control.rows import NodeRow
@@ -64,22 +63,22 @@ def test_rolling_upgrade_goes_only_to_the_next_release_or_a_patch(
     running: str, finalized: Series, target: str, wanted: str, says: str
 ) -> None:
     daemons = [Daemon(name="n", up=True, release=one) for one in running.split()]
-    found = candidate.versions(Release.parse(target), daemons, finalized, [])
+    found = preflight.versions(Release.parse(target), daemons, finalized, [])
     assert (outcome(found), says in found.text + found.hint) == (wanted, True), found
 
 
 def test_a_version_is_skipped_when_the_binary_says_so_whatever_its_number_suggests() -> None:
     told = NodeInspection(node="n1", fitness=Fitness(series=Series(name="2.0", follows="1.1", version=19)))
-    found = candidate.versions(Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told])
+    found = preflight.versions(Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told])
     assert (outcome(found), found.text) == ("blocks", "1.0.0 to 2.0.0 skips a version")
     assert "upgrade to 1.1 first" in found.hint
 
 
 def test_a_node_that_was_switched_by_hand_must_have_its_way_back() -> None:
     lone = NodeInspection(node="n2", installation=Installation(active=NEW, installed=(NEW,), running=True))
-    assert candidate.installed(NEW, [NodeInspection(node="n1", installation=BOTH)]).passed
+    assert preflight.installed(NEW, [NodeInspection(node="n1", installation=BOTH)]).passed
     assert (
-        candidate.installed(NEW, [NodeInspection(node="n1", installation=BOTH), lone]).text
+        preflight.installed(NEW, [NodeInspection(node="n1", installation=BOTH), lone]).text
         == "1.0.0 is not installed on n2"
     )
 

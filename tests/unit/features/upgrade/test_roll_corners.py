@@ -16,7 +16,7 @@ from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.upgrade import node_upgrader
-from dwd.features.upgrade.core import candidate
+from dwd.features.upgrade.core import preflight
 from dwd.features.upgrade.core.preflight import Daemon
 from dwd.features.upgrade.core.status import upgrade_status
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Stage
@@ -232,7 +232,7 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
     """An upgrade of regions passes over a region only for this answer."""
     site = Site(target=OLD)
     site.findings = (
-        candidate.versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
+        preflight.versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
     )
     assert not site.findings[0].passed
     await refused("upgrade.nothing", site.start())

@@ -6,16 +6,19 @@ import pytest
 
 from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import (
+    ASKED_MAX,
     INCARNATION_MAX,
     LEADS_MAX,
     OUTBID_MAX,
+    Candidate,
     Hint,
     Hints,
     is_address,
     next_own,
     outbid,
+    places,
+    turn,
 )
-from dwd.net.discovery.core.rounds import ASKED_MAX, Candidate, places, turn
 
 OWN, OTHER, THIRD = NodeId(1), NodeId(2), NodeId(3)
 COMMITTED = {OWN: "a:1", OTHER: "b:1", THIRD: "c:1"}

@@ -16,7 +16,7 @@ from dwd.api.plugins.registry import AUDITED_FIELDS, METHODS, method_descriptor
 from dwd.base.formats.audit.events import Outcome, encode_event
 from dwd.base.redaction import SECRET_NAME
 from dwd.base.remarks import kept_remark
-from dwd.features.audit.recording.hook.events import event_of
+from dwd.features.audit.recording.hook.request_auditor import event_of
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
 from dwd.pb.admin.v1.jobs_pb2 import StartJobRequest

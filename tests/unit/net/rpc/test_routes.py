@@ -13,14 +13,13 @@ import pytest
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import NodeId
 from dwd.net.rpc.calls import call
-from dwd.net.rpc.retransmission import TCP_THIN_LINEAR_TIMEOUTS
+from dwd.net.rpc.channels import TCP_THIN_LINEAR_TIMEOUTS
 from dwd.net.rpc.routes import table
 from dwd.net.rpc.routes.service import RoutingService
 from dwd.net.rpc.routes.table import DIRECT, Route, Routes
 from dwd.net.rpc.routes.tunnel import SocketPipe, join, over_tcp, through
 from dwd.net.rpc.server import RpcServer
-from dwd.raft.rpc.gaps import OVERLOADED_LOOKS
-from dwd.raft.rpc.silence import SilenceDetector
+from dwd.raft.rpc.silence import OVERLOADED_LOOKS, SilenceDetector
 from dwd.runtime.tasks import Tasks
 from tests.fakes.waiting import until
 from tests.unit.net.rpc.conftest import SECONDS, Handlers, Members, World

@@ -22,7 +22,7 @@ from dwd.net.rpc.wire_versions import WIRE, WireVersions
 from dwd.node.network import Network
 from dwd.raft.core.messages import Heartbeat
 from dwd.raft.quorum_loss.epochs import Epochs
-from dwd.raft.rpc.gaps import GAP_MS_MAX
+from dwd.raft.rpc.silence import GAP_MS_MAX
 from dwd.raft.rpc.transport import GrpcTransport
 from dwd.raft.transport import SnapshotRequest
 from dwd.runtime.os_files import OsFiles

@@ -8,7 +8,7 @@ import structlog
 
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import AppendReply, Heartbeat
-from dwd.raft.host.rejections import LOG_SECONDS, RejectionLog
+from dwd.raft.host.context import LOG_SECONDS, RejectionLog
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.raft_cluster import GROUP, TestCluster
 from tests.fakes.waiting import until

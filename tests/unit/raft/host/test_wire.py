@@ -28,8 +28,7 @@ from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc import decode, encode
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.encode import Encoder
-from dwd.raft.rpc.peer_stream import PeerStream
-from dwd.raft.rpc.transport import GrpcTransport
+from dwd.raft.rpc.transport import GrpcTransport, PeerStream
 from dwd.raft.transport import Absence, Absent, Parcel
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles

@@ -21,7 +21,7 @@ from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota
-from dwd.meta.core.shard.replication import read_key
+from dwd.meta.core.shard.replication import read
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.objects.authentication import Credential
 from dwd.objects.bodies import GivenBody
@@ -114,7 +114,7 @@ async def test_each_majority_sees_what_another_wrote_or_read(three: World) -> No
 async def test_an_unseen_version_is_read_when_newer_ones_were_deleted(
     three: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(read_key, "KEY_PAGE_MAX", 1)
+    monkeypatch.setattr(read, "KEY_PAGE_MAX", 1)
     eu, _, ap = three.sites
     await eu.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=soon())
     await configure(eu, consistency="quorum")

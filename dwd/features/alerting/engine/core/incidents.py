@@ -18,7 +18,7 @@ from dwd.base.work import Work
 from dwd.features.alerting.channels.core.channel import Channel
 from dwd.features.alerting.channels.core.notification import Action, Notification
 from dwd.features.alerting.core.rule import Rule
-from dwd.features.alerting.engine.core import messages, outbox, policies
+from dwd.features.alerting.engine.core import outbox, policies
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.core.values import Alert, Group, Incident, Policy, Silence, State
@@ -147,7 +147,7 @@ def _update_wait_ms(updates: int) -> int:
 
 def _opened(draft: Draft, config: AlertContext, group: Group) -> Incident:
     number = draft.next_number("incident")
-    key = messages.dedup_key(config.cluster_id, group.rule, number)
+    key = outbox.dedup_key(config.cluster_id, group.rule, number)
     return Incident(number=number, dedup_key=key, group=group, alerts=(), opened_steady_ms=draft.steady_ms)
 
 
@@ -176,7 +176,7 @@ def _message(
     draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert], action: Action, by: str = ""
 ) -> Notification:
     rule, key = config.rules[incident.group.rule], incident.dedup_key
-    return messages.about(members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by)
+    return outbox.about(members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by)
 
 
 def _resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notification:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from dwd.base.frozen import frozen
 from dwd.features.alerting.channels.core.notification import Action, Notification
 from dwd.features.alerting.core.rule import Rule
-from dwd.features.alerting.engine.core import events, messages, outbox, states
+from dwd.features.alerting.engine.core import events, outbox, states
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.incidents import AlertContext
 from dwd.features.alerting.engine.core.values import Alert, State
@@ -45,8 +45,8 @@ def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_m
 
 
 def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
-    key, alert = messages.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
-    made = messages.about((alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms)
+    key, alert = outbox.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
+    made = outbox.about((alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms)
     return replace(made, delivery_id=f"{key}-{alert.fired_unix_ms}")
 
 

@@ -1,4 +1,4 @@
-"""The outbox: a delivery stays until its channel took it, or an operator dropped it as a dead letter.
+"""Builds notifications and queues them. A delivery stays until its channel took it, or an operator dropped it.
 
 Invariants:
 * the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried,
@@ -18,11 +18,20 @@ from dwd.base import backoff
 from dwd.base.clock import Rng
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.units import DAY_MS, KIB, counted
-from dwd.features.alerting.channels.core.notification import Action, Delivered, Notification, Outcome, Refused, Retry
+from dwd.features.alerting.channels.core.notification import (
+    Action,
+    AlertLine,
+    Delivered,
+    Notification,
+    Outcome,
+    Refused,
+    Retry,
+)
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance
+from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.engine.core import events
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
-from dwd.features.alerting.engine.core.values import Delivery, Posted, number_of
+from dwd.features.alerting.engine.core.values import Alert, Delivery, Posted, number_of
 
 FAILED_RULE = "AlertDeliveryFailed"
 ATTEMPTS_MAX = 12
@@ -39,6 +48,7 @@ REPORT_BYTES_MAX = 220 * KIB
 MESSAGE_BYTES = 600
 DELIVERY_BYTES = 600
 """What the two records take beside the texts that are counted."""
+LINES_MAX = 20
 
 
 def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> None:
@@ -225,3 +235,38 @@ def _with_their_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delive
     """A trigger that is sent without its resolution would open an incident for ever."""
     streams = {one.stream for one in chosen}
     return [one for one in draft.deliveries.values() if one.stream in streams]
+
+
+def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
+    """Names an incident. It is the same on every node, and differs between clusters that share a channel."""
+    return f"dwd-{cluster_id[:8]}-{rule}" + (f"-{number}" if number else "")
+
+
+def about(
+    alerts: Sequence[Alert], rule: Rule, action: Action, *, key: str, cluster: str, unix_ms: int, by: str = ""
+) -> Notification:
+    """The title and the command are those of the first alert. The courier fills in the id of each delivery."""
+    first, more = alerts[0], len(alerts) - 1
+    labels = first.all_labels()
+    for name, value in first.labels:
+        if not all((name, value) in alert.labels for alert in alerts):
+            del labels[name]
+    return Notification(
+        action=action,
+        dedup_key=key,
+        delivery_id="",
+        cluster=cluster,
+        title=rule.summary_of(first.labels) + (f" (and {more:,} more)" if more else ""),
+        severity=first.severity,
+        at_unix_ms=unix_ms,
+        text=f"{rule.meaning} {rule.impact}",
+        labels=labels,
+        alerts=tuple(
+            AlertLine(rule=a.rule, labels=dict(a.labels), explanation=a.explanation, since_unix_ms=a.since_unix_ms)
+            for a in alerts[:LINES_MAX]
+        ),
+        alerts_left_out=max(0, len(alerts) - LINES_MAX),
+        command=rule.command_of(first.labels),
+        runbook=rule.runbook,
+        by=by,
+    )

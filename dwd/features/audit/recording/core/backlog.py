@@ -1,4 +1,4 @@
-"""The acts of one node that the trail does not have yet, in batches, oldest first.
+"""Keeps the events of one node that the audit log lacks, in batches, oldest first, and describes their status.
 
 Invariants:
 * a batch does not change once it is closed, and only the newest is open;
@@ -12,8 +12,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome, encode_event
+from dwd.base.frozen import frozen
+from dwd.base.ids import AUDIT_GROUP
 from dwd.base.units import KIB, MIB
+from dwd.meta.core.audit.commands import VERSION
 
 BATCH_BYTES = 256 * KIB
 """A batch is closed by the act that takes it past this."""
@@ -127,3 +131,27 @@ def crash_note(now_ms: int) -> AuditEvent:
 def worker_crash_note(now_ms: int, number: int) -> AuditEvent:
     detail = f"gateway worker {number} of this node did not stop in order: its last refusals may be missing"
     return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
+
+
+@frozen
+class RecorderStatus:
+    exists: bool = True
+    """The cluster has an audit log. It has none until all nodes run a release that supports it."""
+    stalled: bool = False
+    """The audit log exists, but has not accepted this node's batch for some seconds."""
+    waiting: int = 0
+    behind_seconds: float = 0.0
+    """The number of events that wait on this node, and the age of the oldest."""
+    lost: int = 0
+    """The number of events lost since the daemon started."""
+
+
+def unavailable(why: str = "its group does not answer", *, exists: bool = True) -> Unavailable:
+    if not exists:
+        return Unavailable(
+            "audit.unavailable",
+            f"the audit trail begins with version {VERSION} of the metadata, which is not active yet",
+            hint="it becomes active once every node runs a daemon that knows it; see `dwctl raft status`",
+        )
+    hint = f"start the nodes that are missing; `dwctl raft status {AUDIT_GROUP}` names them"
+    return Unavailable("audit.unavailable", f"the audit trail is unavailable: {why}", hint=hint)

@@ -1,28 +1,57 @@
-"""Records requests in the audit log.
+"""Records requests in the audit log. An event is never built from headers, query strings or bodies.
 
 Invariants: until its record is durable, a strict request changes nothing and gets no response except a refusal. Other
 requests are refused only while the log is short of space, and only if they would be recorded.
+
+Refusals cannot flood the log: the first are recorded one by one, and the rest as counts.
+Invariants: every refusal is in exactly one record; a period yields at most SINGLES_MAX + SOURCES_MAX records, and
+one for each API and error code beyond that.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, Unavailable
-from dwd.base.formats.audit.events import Kind, Outcome
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.units import KIB, MIB
 from dwd.features.audit.recording.core.space import Limit
-from dwd.features.audit.recording.hook.events import event_of, outcome_of
-from dwd.features.audit.recording.hook.refusals import STRANGERS_BYTES_MAX, RefusalCounts, is_anonymous
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.net.middleware.request import ALWAYS_RECORDED, Audit, Effect, Interface, Request
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
+CLAIM_CHARACTERS_MAX = 32
+"""Ids of keys and tokens are shorter than this, and their secrets are longer. Users sometimes swap the two."""
+NAME_CHARACTERS_MAX = 1_024
+NAMES = ("action", "credential", "certificate", "bucket", "target")
+KINDS = {
+    Effect.LOOK: Kind.READ,
+    Effect.LIST: Kind.READ,
+    Effect.READ: Kind.READ,
+    Effect.WRITE: Kind.WRITE,
+    Effect.DELETE: Kind.WRITE,
+    Effect.POLICY: Kind.ADMIN,
+    Effect.INSPECT: Kind.ADMIN,
+    Effect.ADMIN: Kind.ADMIN,
+    Effect.SIGN_IN: Kind.SIGN_IN,
+    Effect.QUERY: Kind.READ,
+}
+SINGLES_PER_SOURCE = 20
+SINGLES_MAX = 1_000
+SOURCES_MAX = 1_024
+STRANGERS_BYTES_MAX = MIB
+STRANGERS_BYTES_A_PERIOD = 16 * KIB
+"""Records are kept for years, so strangers have an allowance of bytes, which each period fills up by so many."""
+
+Source = tuple[str, str, str, str]
+"""The door, the caller, the address and the code."""
 RECORD_WAIT_SECONDS = 1.0
 """The response to an administrative request waits this long for its record, and is then sent anyway."""
 REFUSALS_SECONDS = 60.0
@@ -170,3 +199,126 @@ def _is_wanted(request: Request) -> bool:
     if request.effect in ALWAYS_RECORDED:
         return True
     return request.audit is not Audit.OFF and request.effect in _NEEDS and request.audit >= _NEEDS[request.effect]
+
+
+@dataclass(slots=True)
+class _SourceCounts:
+    singles: int = 0
+    counted: int = 0
+    common: AuditEvent | None = None
+    """It keeps those of the NAMES that all counted refusals have in common."""
+    last_ms: int = 0
+
+
+class RefusalCounts:
+    """The refusals of one period. Single records get only the upper half of the allowance, and counts the rest."""
+
+    def __init__(self, bytes_max: float = math.inf) -> None:
+        self._bytes_max = self._bytes_left = bytes_max
+        self._sources: dict[Source, _SourceCounts] = {}
+        self._singles = 0
+
+    def add(self, request: Request, at_ms: int, *, brief: bool = False) -> AuditEvent | None:
+        """Returns the act to record, unless the refusal was only counted. A `brief` one is always only counted."""
+        source: Source = (request.door, request.who, request.address, request.code)
+        crowded = len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0
+        nameless = (brief and is_anonymous(request)) or (crowded and source not in self._sources)
+        if nameless:
+            source = (request.door, "", "", request.code)
+        counts = self._sources.get(source) or self._sources.setdefault(source, _SourceCounts())
+        has_room = self._singles < SINGLES_MAX and self._bytes_left >= self._bytes_max / 2
+        if has_room and counts.singles < SINGLES_PER_SOURCE and not (nameless or brief):
+            counts.singles += 1
+            self._singles += 1
+            return self._charged(event_of(request, outcome_of(request), at_ms))
+        counts.counted, counts.last_ms = counts.counted + 1, at_ms
+        if (common := counts.common) is None:
+            event = event_of(request, outcome_of(request), at_ms)
+            event = replace(event, user="", address="", bucket="", target="") if nameless else event
+            counts.common = self._charged(replace(event, request_id="", purpose="", before="", after="", detail=""))
+            return None
+        for name, text in zip(NAMES, names_of(request), strict=True):
+            if (kept := getattr(common, name)) and kept != text:
+                counts.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
+        return None
+
+    def close(self) -> list[AuditEvent]:
+        """Returns a record for each count, and begins the next period."""
+        tallies, self._sources, self._singles = self._sources.values(), {}, 0
+        self._bytes_left = min(self._bytes_max, max(0, self._bytes_left) + STRANGERS_BYTES_A_PERIOD)
+        return [
+            replace(one.common, detail=f"count={one.counted} until_ms={one.last_ms}")
+            for one in tallies
+            if one.common is not None
+        ]
+
+    def _charged(self, event: AuditEvent) -> AuditEvent:
+        self._bytes_left -= len(encode_event(event))
+        return event
+
+
+def is_anonymous(request: Request) -> bool:
+    """Anybody may hold a presigned URL."""
+    return request.presigned or not request.who
+
+
+def outcome_of(request: Request) -> Outcome:
+    if not request.code:
+        return Outcome.OK
+    return Outcome.REFUSED if request.refused else Outcome.FAILED
+
+
+def event_of(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
+    action, credential, certificate, bucket, target = names_of(request)
+    return AuditEvent(
+        at_ms=at_ms,
+        kind=KINDS[request.effect],
+        outcome=outcome,
+        action=action,
+        door=request.door,
+        user=request.who,
+        credential=credential,
+        certificate=certificate,
+        address=request.address,
+        bucket=bucket,
+        target=target,
+        request_id=request.id,
+        code=request.code,
+        purpose=request.purpose,
+        before=request.before,
+        after=request.after,
+        detail=_detail(request),
+    )
+
+
+def names_of(request: Request) -> tuple[str, str, str, str, str]:
+    """Returns the fields NAMES of the request's audit event."""
+    return (
+        action_of(request),
+        request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",
+        request.certificate,
+        request.bucket[:NAME_CHARACTERS_MAX],
+        (request.key or request.target)[:NAME_CHARACTERS_MAX],
+    )
+
+
+def action_of(request: Request) -> str:
+    """Returns the action's name. Admin methods, and actions with a colon, have the same name in every API."""
+    if ":" in request.action and "/" not in request.action:
+        return request.action
+    _, of_service, method = request.action.rpartition("/")
+    return f"admin:{method}" if of_service or request.door is Interface.GRPC else f"{request.door}:{method}"
+
+
+def _detail(request: Request) -> str:
+    whole = request.whole
+    words = (
+        request.fields,
+        f"bytes={request.size}" if request.size else "",
+        f"version={request.version[:NAME_CHARACTERS_MAX]}" if request.version else "",
+        f"to={whole.bucket}/{whole.key}" if whole is not None and whole.key else "",
+        "presigned" if request.presigned else "",
+        "self-test" if request.canary else "",
+        request.notes,
+    )
+    return " ".join(filter(None, words))

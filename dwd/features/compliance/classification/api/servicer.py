@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import heapq
 from collections.abc import Sequence
+from dataclasses import asdict
 from operator import attrgetter
 from typing import Any
 
@@ -12,12 +14,12 @@ import grpc
 from dwd.api.plugins.access import ADMINS, denied
 from dwd.base import subjects
 from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.crypto_policy import AGE_DAYS_MAX, ALGORITHMS, TLS_VERSION_MIN
 from dwd.base.errors import InvalidArgument
-from dwd.base.formats.classification import UNCLASSIFIED, Hold, Retention, parse_class
+from dwd.base.formats.classification import UNCLASSIFIED, Classification, Hold, Retention, parse_class
+from dwd.base.json_form import from_json
 from dwd.base.remarks import without_secrets
 from dwd.base.units import first_few
-from dwd.features.compliance.classification.api import messages
-from dwd.features.compliance.classification.api.crypto import crypto_status
 from dwd.features.compliance.classification.classifier import Change, Classifier
 from dwd.features.compliance.classification.core.changes import (
     Selector,
@@ -26,11 +28,14 @@ from dwd.features.compliance.classification.core.changes import (
     check_retention,
     differences,
 )
-from dwd.features.compliance.classification.disposal.certificates import Certificates
-from dwd.features.compliance.classification.proposals import Proposals
+from dwd.features.compliance.classification.crypto import KeyAges, libraries
+from dwd.features.compliance.classification.disposal.certificates import Certificate, Certificates, Statement
+from dwd.features.compliance.classification.proposals import Proposal, Proposals
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
+from dwd.net.http.tls import server_context
+from dwd.net.keys.fips import OpenSsl, failed_answers
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import converted
 from dwd.pb.admin.v1 import classes_pb2 as pb
@@ -51,9 +56,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
         classifier, view = self._classifier(), self._context.meta.view
         found = await classifier.classified(request.bucket)
-        cluster = messages.bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
+        cluster = bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
         reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
-        for one, row in await converted((messages.bucket_classes(*one), view.bucket(one[0])) for one in found.items()):
+        for one, row in await converted((bucket_classes(*one), view.bucket(one[0])) for one in found.items()):
             (reply.buckets if row else reply.deleted_buckets).append(one)
         return reply
 
@@ -78,11 +83,11 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         classifier = Classifier(self._context.regions.objects, preview=True)
         match request.WhichOneof("change"):
             case "classify":
-                return messages.class_changes(await self._classify(classifier, request.classify, context))
+                return class_changes(await self._classify(classifier, request.classify, context))
             case "retain":
-                return messages.class_changes(await self._retain(classifier, request.retain))
+                return class_changes(await self._retain(classifier, request.retain))
             case "hold":
-                return messages.class_changes(await self._place(classifier, request.hold, context))
+                return class_changes(await self._place(classifier, request.hold, context))
             case _:
                 raise InvalidArgument("classification.no_change", "no change is named", hint="name one of the three")
 
@@ -90,7 +95,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         self, request: pb.ListClassProposalsRequest, context: Context
     ) -> pb.ListClassProposalsReply:
         found = [one for one in await self._proposals().all() if request.dismissed or not one.dismissed_by]
-        return pb.ListClassProposalsReply(proposals=map(messages.class_proposal, found))
+        return pb.ListClassProposalsReply(proposals=map(class_proposal, found))
 
     async def DecideClassProposal(self, request: pb.DecideClassProposalRequest, context: Context) -> pb.ClassChanges:
         proposals = self._proposals()
@@ -106,13 +111,13 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def ListDisposals(self, request: pb.ListDisposalsRequest, context: Context) -> pb.ListDisposalsReply:
         newest: list[pb.DisposalCertificate] = []
         async for one in self._certificates().each():
-            newest.append(messages.disposal_certificate(one, whole=False))
+            newest.append(disposal_certificate(one, whole=False))
             if len(newest) == 2 * DISPOSALS_MAX:
                 newest = heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms"))
         return pb.ListDisposalsReply(disposals=heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms")))
 
     async def GetDisposal(self, request: pb.GetDisposalRequest, context: Context) -> pb.DisposalCertificate:
-        return messages.disposal_certificate(await self._certificates().require(request.job), whole=True)
+        return disposal_certificate(await self._certificates().require(request.job), whole=True)
 
     async def GetCrypto(self, request: pb.GetCryptoRequest, context: Context) -> pb.CryptoStanding:
         return await crypto_status(self._context)
@@ -124,9 +129,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             check_reason(request.reason)
         named = request.label.data_class
         data_class = None if named == NO_CLASS else parse_class(named)
-        return await classifier.label(
-            request.bucket, messages.selector_of(request.label), data_class, lower=request.lower
-        )
+        return await classifier.label(request.bucket, selector_of(request.label), data_class, lower=request.lower)
 
     async def _retain(self, classifier: Classifier, request: pb.SetClassRetentionRequest) -> list[Change]:
         if request.shorten:
@@ -165,7 +168,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
                 by=str(peer_of(context)),
             )
             await record(self._context.meta, event, deadline=self._context.deadline())
-        reply = messages.class_changes(changes)
+        reply = class_changes(changes)
         if protects:
             reply.warnings.extend(self._regions_warning(changes))
         return reply
@@ -191,3 +194,86 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
 
     def _certificates(self) -> Certificates:
         return Certificates(self._context.meta, self._context.clock)
+
+
+async def crypto_status(context: FeatureContext) -> pb.CryptoStanding:
+    """Reports whether a node meets the policy on cryptography."""
+    reported = {(one.section, one.key): one.value for one in context.settings()}
+    ages = KeyAges(context.meta, context.clock, lambda: context.certificate().life)
+    check_status = await asyncio.to_thread(_of_process)
+    check_status.node, check_status.fips_mode = reported["node", "name"], reported["crypto", "fips"] == "true"
+    check_status.ages.extend(
+        pb.KeyAge(kind=one.kind, name=one.name, days=max(0, one.days), days_max=AGE_DAYS_MAX[one.kind])
+        for one in ages.oldest()
+    )
+    return check_status
+
+
+def _of_process() -> pb.CryptoStanding:
+    provider = OpenSsl().provider()
+    return pb.CryptoStanding(
+        fips_provider=f"{provider.name} {provider.version}" if provider else "",
+        failed_answers=failed_answers(),
+        tls_version_min=TLS_VERSION_MIN,
+        tls_suites=[one["name"] for one in server_context().get_ciphers()],
+        libraries=[
+            pb.CryptoLibrary(name=one.library, version=one.version, serves=one.serves, in_fips_provider=one.in_provider)
+            for one in libraries(provider)
+        ],
+        algorithms=[
+            pb.CryptoAlgorithm(
+                name=one.name, use=one.use, libraries=one.libraries, fips_approved=one.approved, protects=one.protects
+            )
+            for one in ALGORITHMS
+        ],
+    )
+
+
+def selector_of(label: pb.ClassLabel) -> Selector:
+    """Raises InvalidArgument."""
+    name, equals, value = label.tag.partition("=")
+    if label.tag and not equals:
+        raise InvalidArgument("classification.tag", "the tag has no value", hint="write it like --tag kind=chart")
+    return Selector(prefix=label.prefix, tag=(name, value) if equals else None)
+
+
+def bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
+    return pb.BucketClasses(
+        bucket=bucket,
+        labels=[
+            pb.ClassLabel(data_class=one.data_class, prefix=one.prefix, tag="=".join(one.tag or ()))
+            for one in found.labels
+        ],
+        retentions=[pb.ClassRetention(**asdict(one)) for one in found.retentions],
+        holds=[pb.LegalHold(**asdict(one)) for one in found.holds],
+    )
+
+
+def class_changes(changes: Sequence[Change]) -> pb.ClassChanges:
+    return pb.ClassChanges(
+        buckets=[bucket_classes(one.bucket, one.after) for one in changes],
+        gain_lock=[one.bucket for one in changes if one.gains_lock],
+    )
+
+
+def class_proposal(one: Proposal) -> pb.ClassProposal:
+    return pb.ClassProposal(name=one.name, **asdict(one))
+
+
+def disposal_certificate(certificate: Certificate, *, whole: bool) -> pb.DisposalCertificate:
+    statement = from_json(Statement, certificate.file)
+    return pb.DisposalCertificate(
+        job=certificate.job,
+        issued_unix_ms=certificate.issued_unix_ms,
+        bucket=statement.bucket,
+        prefix=statement.prefix,
+        data_class=statement.data_class,
+        versions=statement.versions,
+        bytes=statement.size,
+        complete=statement.complete,
+        requested_by=statement.requested_by,
+        reason=statement.reason,
+        proven=statement.proven if whole else (),
+        remains=statement.remains if whole else (),
+        file=certificate.text if whole else "",
+    )

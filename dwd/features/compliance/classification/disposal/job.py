@@ -7,7 +7,7 @@ one of its key.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -16,7 +16,7 @@ from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.classification import VERSION, Classification
 from dwd.base.frozen import frozen
-from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
+from dwd.base.ids import ClusterId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_instant
 from dwd.base.versions import CURRENT, Versioning
@@ -26,13 +26,14 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.topology import Topology
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.restore.core.spec import KIND as RESTORE_KIND
+from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.compliance.classification.disposal import erasure, proof
 from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, read_disposal
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
-from dwd.features.compliance.classification.disposal.restores import restores_meanwhile
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.queries import GetJob
+from dwd.meta.core.control.queries import NEWEST, GetJob, ListJobs
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersions, NamedVersion
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -293,3 +294,20 @@ async def _taken(stock: Stock) -> Inventory:
         message = "an earlier runner gave the job up, and removed its inventory"
         raise Conflict("disposal.incomplete", message, hint="start the job again for what is left")
     return inventory
+
+
+async def restores_meanwhile(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
+    """Finds the restores that may have brought back what a disposal has deleted.
+
+    Yields their names. The disposal has waited for earlier ones, but copies made by `--overwrite` count as new.
+    """
+    place, before, more = listing.spec, NEWEST, True
+    while more:
+        page = await listing.meta.read(ListJobs(kind=RESTORE_KIND, over=True, before=before), deadline=listing.soon())
+        for row in page.jobs:
+            spec, before = parse_spec({one.name: one.value for one in row.arguments}), row.job
+            narrower = max(place.prefix, spec.target.prefix, key=len)
+            overlaps = narrower.startswith(place.prefix) and spec.target.covers(place.bucket, narrower)
+            if overlaps and (row.job > disposal or (spec.overwrite and row.updated > began)):
+                yield job_name(row.job)
+        more = page.more

@@ -15,7 +15,7 @@ from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.signed_reports import FORMS
 from dwd.features.compliance.reports.builder import reports
-from dwd.features.compliance.reports.builder.evidence import package
+from dwd.features.compliance.reports.builder.reports import package
 from dwd.features.compliance.reports.core.report import Origin, period_of
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of

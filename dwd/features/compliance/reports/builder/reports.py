@@ -1,21 +1,25 @@
-"""Makes the reports of compliance, and signs their files with the key of the audit trail."""
+"""Makes the reports and evidence packages of compliance, and signs their files with the key of the audit log."""
 
 from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
+from dataclasses import asdict, replace
+from functools import partial
 from typing import Any
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, Unavailable
 from dwd.base.formats.audit.events import Kind
 from dwd.base.formats.audit.records import Record
-from dwd.base.formats.compliance import Scope
-from dwd.base.formats.signed_reports import with_awaited_signature
+from dwd.base.formats.compliance import Framework, Scope
+from dwd.base.formats.evidence_packages import TRAIL
+from dwd.base.formats.signed_reports import FORMS, with_awaited_signature
 from dwd.base.reports.bodies import body_of
 from dwd.base.units import first_few, format_time
 from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.retention.exports import export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.switches import place_of
@@ -23,8 +27,9 @@ from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.controls import Evidence
 from dwd.features.compliance.reports.core.forms import sheet_of
-from dwd.features.compliance.reports.core.report import Assessment, Origin, Period, Report, Sample
+from dwd.features.compliance.reports.core.report import NOTICE, Assessment, Origin, Period, Report, Sample
 from dwd.features.compliance.reports.library import library
+from dwd.features.compliance.reports.package_writer import Member, member_of, packed
 from dwd.features.context import FeatureContext
 
 SAMPLES = 3
@@ -114,3 +119,53 @@ def _sample(record: Record) -> Sample:
     what = " ".join(filter(None, (event.user or event.address, event.action, event.bucket, target)))
     code = f" ({event.code})" if event.code else ""
     return Sample(unix_ms=event.at_ms, text=f"record {record.sequence}, {what}: {event.outcome}{code}")
+
+
+async def package(
+    context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
+) -> AsyncGenerator[bytes, None]:
+    """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal.
+
+    `reporting` is held while a report is made, and not while the client takes it.
+    """
+    reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(library)
+    heading = {
+        "notice": NOTICE,
+        "origin": asdict(origin),
+        "period": asdict(period),
+        "signer": (await reader.public_key()).hex(),
+        "contents": {
+            TRAIL: "The audit trail of the period.",
+            **{catalogues.evidence[name].path: catalogues.evidence[name].about for name in SOURCES},
+            "reports/": "The reports of the frameworks.",
+        },
+    }
+    members = _members(context, frameworks, period, origin, reporting)
+    async with aclosing(packed(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+async def _members(
+    context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
+) -> AsyncIterator[Member]:
+    yield Member(name=TRAIL, content=partial(_audit, context, period))
+    for name, source in SOURCES.items():
+        async for member in source(context, period, library().evidence[name].path):
+            yield member
+    for framework in frameworks:
+        async with reporting:
+            made = await report(context, Scope(framework=framework), period, origin)
+            files = {form: await signed_file(context, made, form) for form in FORMS}
+        for form, content in files.items():
+            yield member_of(f"reports/{framework}.{form}", content)
+
+
+async def _audit(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
+    query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
+    async with aclosing(export(retention_context(context).history, query)) as pieces:
+        async for piece in pieces:
+            if piece.stale:
+                message = "the audit trail has no quorum, so the package could lack records of its period"
+                raise Unavailable("audit.unavailable", message, hint="`dwctl audit export` gives what this node has")
+            yield piece.data

@@ -42,7 +42,7 @@ access.lockout:
   tests:
     - tests/unit/features/intrusion/test_brute_force.py::test_sixth_failure_locks_the_key_at_that_address_for_half_an_hour
 access.review:
-  modules: [dwd.features.compliance.reports.reviews, dwd.features.compliance.reports.review_watch]
+  modules: [dwd.features.compliance.reports.reviews]
   evidence: [access-reviews, self-tests]
   tests:
     - tests/unit/features/compliance/reports/test_reviews.py::test_what_nobody_attests_expires_when_the_review_is_due

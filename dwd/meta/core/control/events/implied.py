@@ -13,7 +13,7 @@ from typing import Any
 
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import PublishResharding, SetBucketDocument, SetQuota
-from dwd.meta.core.control.events import of_buckets, of_cluster, of_jobs, of_nodes, table
+from dwd.meta.core.control.events import of_cluster, of_jobs, of_nodes, table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.tx import At, Reader
@@ -33,12 +33,12 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     ChangeSettings: of_cluster.change_settings,
     commands.SetSetting: of_cluster.set_setting,
     PublishResharding: of_cluster.publish_resharding,
-    commands.CreateBucket: of_buckets.create_bucket,
-    commands.FinishDeleteBucket: of_buckets.finish_delete_bucket,
-    commands.SetBucketPolicy: of_buckets.set_policy,
-    commands.SetBucketAtRest: of_buckets.set_at_rest,
-    SetBucketDocument: of_buckets.set_document,
-    SetQuota: of_buckets.set_quota,
+    commands.CreateBucket: of_cluster.create_bucket,
+    commands.FinishDeleteBucket: of_cluster.finish_delete_bucket,
+    commands.SetBucketPolicy: of_cluster.set_policy,
+    commands.SetBucketAtRest: of_cluster.set_at_rest,
+    SetBucketDocument: of_cluster.set_document,
+    SetQuota: of_cluster.set_quota,
     commands.LeaseJob: of_jobs.lease_job,
     commands.FinishJob: of_jobs.finish_job,
     commands.AskJob: of_jobs.ask_job,

@@ -1,4 +1,4 @@
-"""The events that commands about layouts, settings and the shard map imply."""
+"""The events that commands about layouts, settings, buckets and the shard map imply."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from dataclasses import replace
 from dwd.base import subjects
 from dwd.base.settings.keys import split_key
 from dwd.meta.core import absences
-from dwd.meta.core.control import commands, reshardings
-from dwd.meta.core.control.commands import PublishResharding
-from dwd.meta.core.control.events import of_absences, table
+from dwd.meta.core.control import commands, quotas, reshardings
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, PublishResharding, SetBucketDocument, SetQuota
+from dwd.meta.core.control.events import of_nodes, table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
 from dwd.meta.core.control.settings.commands import ChangeSettings
@@ -49,7 +49,7 @@ def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[Record
     if before == command.value:
         return
     if command.name.startswith(absences.PREFIX):
-        yield from of_absences.announce(reader, command)
+        yield from of_nodes.announce(reader, command)
     elif command.name.startswith(_RECOVERY):
         text = "The cluster was recovered from the loss of a quorum"
         yield RecordEvent(kind="cluster.recovered", text=text, severity=Severity.WARNING)
@@ -103,3 +103,42 @@ def _change_since_layout(reader: Reader) -> tuple[Cause, ...]:
     """Names the latest change of devices, unless a layout was applied after it."""
     change, layout = Cause(kinds=LAYOUT_CAUSES), Cause(kinds=("layout.applied",))
     return (change,) if table.find(reader, change) > table.find(reader, layout) else ()
+
+
+def create_bucket(_reader: Reader, command: commands.CreateBucket) -> Iterator[RecordEvent]:
+    yield _event(command.name, "bucket.created", f"was created for {command.owner}")
+
+
+def finish_delete_bucket(_reader: Reader, command: commands.FinishDeleteBucket) -> Iterator[RecordEvent]:
+    yield _event(command.name, "bucket.deleted", "was deleted")
+
+
+def set_policy(_reader: Reader, command: commands.SetBucketPolicy) -> Iterator[RecordEvent]:
+    tier, criticality = command.tier.name.lower(), command.criticality.name.lower()
+    words = f"has profile {command.profile}, tier {tier} and criticality {criticality}"
+    yield _event(command.name, "bucket.changed", words)
+
+
+def set_at_rest(_reader: Reader, command: commands.SetBucketAtRest) -> Iterator[RecordEvent]:
+    encryption = command.at_rest.named_key or command.at_rest.encryption.name.lower()
+    words = f"has compression {command.at_rest.compression or 'off'} and encryption {encryption}"
+    yield _event(command.name, "bucket.changed", words)
+
+
+def set_document(_reader: Reader, command: SetBucketDocument) -> Iterator[RecordEvent]:
+    """The document itself stays out of the history: it may hold the addresses of webhooks."""
+    words = f"has a new {command.kind} document" if command.document else f"has no {command.kind} document any more"
+    yield _event(command.bucket, "bucket.changed", words)
+
+
+def set_quota(reader: Reader, command: SetQuota) -> Iterator[RecordEvent]:
+    present = quotas.federal_quota if command.all_regions else quotas.quota
+    if command.holder is Holder.BUCKET and present(reader, command.holder, command.name) != command.quota:
+        limits = {"bytes": command.quota.bytes, "objects": command.quota.objects}
+        told = " and ".join(f"{limit:,} {unit}" for unit, limit in limits.items() if limit)
+        words = "has no quota" if command.quota == NO_QUOTA else f"has a quota of {told}"
+        yield _event(command.name, "bucket.changed", f"{words} over all regions" if command.all_regions else words)
+
+
+def _event(bucket: str, kind: str, words: str) -> RecordEvent:
+    return RecordEvent(kind=kind, text=f"Bucket {bucket} {words}", about=(subjects.bucket(bucket),))

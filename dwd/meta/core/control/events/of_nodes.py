@@ -9,6 +9,7 @@ from dwd.base import subjects
 from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control import commands
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
 from dwd.meta.core.control.settings.table import stored_text
@@ -126,3 +127,20 @@ def _device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[
     """Returns what a text calls the device, and the subjects of it and of its node."""
     name = node_name(reader, node)
     return f"Device {hex_id(device)[:8]} of {name}", (subjects.device(device), subjects.node(name))
+
+
+def announce(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
+    """The events that announcements about a node imply. Those of a maintenance are recorded by whoever keeps it.
+
+    A failover is told when its notice comes and when it goes. A notice that takes another's place is no news.
+    """
+    for node, name in list(reader.rows("SELECT node, name FROM nodes")):
+        about = (subjects.node(name),)
+        if command.name == key_of(AbsenceKind.RELIEF, node) and command.value:
+            yield RecordEvent(kind="failover.relieved", text=f"{name} hands over all that it leads", about=about)
+        elif command.name != key_of(AbsenceKind.FAILOVER, node):
+            continue
+        elif not command.value:
+            yield RecordEvent(kind="failover.ended", text=f"{name} leads and serves clients again", about=about)
+        elif not stored_text(reader, command.name):
+            yield RecordEvent(kind="failover.began", text=f"{name} gives up its leaderships and clients", about=about)

@@ -4,6 +4,7 @@
     event_subjects   subject, event
 
 Invariants:
+* the events of a command are written in the command's own transaction, so that none is lost or doubled;
 * the order is that of the control group's log, and times never go back: no node's clock has a say in either;
 * a cause comes before its effect;
 * `rows_before` of the oldest event counts all rows that were removed, also those of later events;
@@ -17,12 +18,19 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterable
+from dataclasses import replace
 from typing import LiteralString
 
+from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
+from dwd.base.ids import stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
-from dwd.meta.core.tx import Reader, Tx, Value, has_version
+from dwd.meta.core.control.state import Control, Part
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import At, Reader, Tx, Value, has_version
 
 VERSION = 15
 KEPT_MS = 30 * DAY_MS
@@ -190,3 +198,27 @@ def _line(text: str, characters_max: int) -> str:
     """Texts quote what clients sent, and end up on terminals: control characters become spaces."""
     cut = text if len(text) <= characters_max else f"{text[: characters_max - 1]}…"
     return "".join(" " if letter < " " or "\x7f" <= letter <= "\x9f" else letter for letter in cut)
+
+
+def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | None) -> Receipt:
+    """Applies RecordEvent, or raises DwError before the first write."""
+    check(command)
+    if fence is not None and not command.key:
+        command = replace(command, key="\n".join((subjects.job(fence.job), command.kind, *command.about)))
+    known = recorded(control.tx, command.key)
+    number = known or write(control, (command,), at, fence)
+    return Receipt(index=at.index, stamp=at.stamp, count=number, existed=bool(known))
+
+
+def write(control: Control, events: Iterable[RecordEvent], at: At, fence: Fence | None) -> int:
+    """Appends the events, as effects of the job that sent the command if one did. Returns the last number, or 0."""
+    number = 0
+    for event in events:
+        number = append(control.tx, event if fence is None else _of_job(event, fence), stamp_ms(at.stamp))
+        control.touched.add(Part.EVENTS)
+    return number
+
+
+def _of_job(event: RecordEvent, fence: Fence) -> RecordEvent:
+    job = subjects.job(fence.job)
+    return replace(event, about=(*event.about, job), causes=(*event.causes, Cause(about=job, kinds=("job.started",))))

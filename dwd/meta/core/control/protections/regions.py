@@ -29,7 +29,7 @@ from dwd.base.formats.compliance import Framework
 from dwd.base.ids import Stamp
 from dwd.base.settings.frameworks import ENABLED, scope_of
 from dwd.meta.core.control.documents import VERSIONING
-from dwd.meta.core.control.events import event_writer, of_cluster
+from dwd.meta.core.control.events import of_cluster, table
 from dwd.meta.core.control.protections import stored
 from dwd.meta.core.control.protections.entries import HOLD, LABEL, RETENTION, ended, entries, united
 from dwd.meta.core.control.replication import accounts
@@ -217,7 +217,7 @@ def _switch(control: Control, name: str, framework: Framework, at: At, *, on: bo
     change = ChangeSettings(
         edits=(SettingEdit(key=_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
     )
-    _ = event_writer.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
+    _ = table.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
     _ = settings.write_version(control, change, at)
     if not on:
         stored.record_ends(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)

@@ -24,7 +24,7 @@ from dwd.base.formats.classification import (
 )
 from dwd.meta.core.control import documents
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.events import event_writer
+from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.protections.entries import united
 from dwd.meta.core.control.rows import BucketState
@@ -100,7 +100,7 @@ def record_ends(control: Control, name: str, ends: Iterable[str], at: At, *, by:
     """Writes one event for each protection that has ended."""
     place, about = ("all buckets", ()) if name == ALL_BUCKETS else (f"bucket {name}", (subjects.bucket(name),))
     events = [RecordEvent(kind=ENDED, text=f"The {one} ended for {place}", about=about, by=by) for one in ends]
-    _ = event_writer.write(control, events, at, None)
+    _ = table.write(control, events, at, None)
 
 
 def _record(reader: Reader, name: str) -> bytes:

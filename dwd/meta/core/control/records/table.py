@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.meta.core.control.events import table as events
-from dwd.meta.core.control.events.event_writer import record_event
+from dwd.meta.core.control.events.table import record_event
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name

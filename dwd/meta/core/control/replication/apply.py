@@ -6,7 +6,7 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.replication import accounts, bucket_merge, commands, federation_config, local_changes, merge
+from dwd.meta.core.control.replication import accounts, commands, federation_config, local_changes, merge
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader
@@ -30,7 +30,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
         case commands.MergeAccount():
             merge.merge_account(control, command, at)
         case commands.MergeBuckets():
-            bucket_merge.merge_buckets(control, command, at)
+            merge.merge_buckets(control, command, at)
         case commands.ReviveBucket():
             if accounts.identity_of(control.tx, command.name) == command.identity > 0:
                 bucket = accounts.find(control.tx, commands.AccountKind.BUCKET, command.name, command.identity)

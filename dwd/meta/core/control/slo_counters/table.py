@@ -15,10 +15,25 @@ from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
-from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, AddTallies, TallyCell
+from dwd.meta.core.control.slo_counters.commands import (
+    MINUTE,
+    QUARTER,
+    AddTallies,
+    Dimension,
+    ListTallies,
+    SeriesSums,
+    SumTallies,
+    TallyCause,
+    TallyCell,
+    TallyRow,
+    TallyRowsAnswer,
+    TallySpan,
+    TallySum,
+    TallySumsAnswer,
+)
 from dwd.meta.core.control.state import check_name
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At, Tx, has_table
+from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
 VERSION = 16
 MINUTES_KEPT_SECONDS = 7 * 3_600
@@ -64,6 +79,18 @@ _TABLES = (
     ) STRICT, WITHOUT ROWID
     """,
 )
+_SUM = """
+SELECT sum(total), sum(bad), sum(total * excluded), sum(bad * excluded) FROM tallies
+WHERE series = ? AND width = ? AND start >= ? AND start < ?
+"""
+_ROWS = """
+SELECT start, total, bad, first_bad, last_bad FROM tallies
+WHERE series = ? AND width = ? AND start >= ? AND start < ? AND NOT excluded ORDER BY start
+"""
+_CAUSES = """
+SELECT name, sum(bad) FROM tally_causes WHERE series = ? AND start >= ? AND start < ? AND dimension = ?
+GROUP BY name ORDER BY 2 DESC, name LIMIT ?
+"""
 
 
 def upgrade(tx: Tx) -> None:
@@ -171,3 +198,39 @@ def _make_room(tx: Tx) -> None:
     for gone in list(tx.rows(statement, (SERIES_MAX - 1,))):
         tx.run("DELETE FROM tallies WHERE series = ?", gone)
         tx.run("DELETE FROM tally_causes WHERE series = ?", gone)
+
+
+def answer(reader: Reader, query: SumTallies | ListTallies) -> TallySumsAnswer | TallyRowsAnswer:
+    """Answers queries about SLO counters. Before their tables exist, it answers as if nothing was counted."""
+    kept = has_version(reader, VERSION)
+    if isinstance(query, ListTallies):
+        return _rows(reader, query) if kept else TallyRowsAnswer()
+    nothing = SeriesSums(since=0, sums=(TallySum(),) * len(query.spans))
+    return TallySumsAnswer(series=tuple(_sums(reader, one, query.spans) if kept else nothing for one in query.series))
+
+
+def _sums(reader: Reader, series: str, spans: tuple[TallySpan, ...]) -> SeriesSums:
+    first = reader.row("SELECT first FROM tallies WHERE series = ? AND width = ? ORDER BY start", (series, QUARTER))
+    return SeriesSums(since=first[0] if first else 0, sums=tuple(_sum(reader, series, span) for span in spans))
+
+
+def _sum(reader: Reader, series: str, span: TallySpan) -> TallySum:
+    row = reader.row(_SUM, (series, span.width, span.start, span.end))
+    if row is None or row[0] is None:
+        return TallySum()
+    total, bad, excluded, excluded_bad = row
+    return TallySum(total=total - excluded, bad=bad - excluded_bad, excluded_total=excluded, excluded_bad=excluded_bad)
+
+
+def _rows(reader: Reader, query: ListTallies) -> TallyRowsAnswer:
+    found = reader.rows(_ROWS, (query.series, QUARTER, query.start, query.end))
+    rows = tuple(
+        TallyRow(start=start, total=total, bad=bad, first_bad=first_bad, last_bad=last_bad)
+        for start, total, bad, first_bad, last_bad in found
+    )
+    causes = tuple(
+        TallyCause(dimension=dimension, name=name, bad=bad)
+        for dimension in Dimension
+        for name, bad in reader.rows(_CAUSES, (query.series, query.start, query.end, dimension, query.causes))
+    )
+    return TallyRowsAnswer(rows=rows, causes=causes)

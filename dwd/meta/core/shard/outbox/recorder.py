@@ -1,4 +1,4 @@
-"""Writes events into the outbox, in the transaction of the command that causes them, and takes them out again.
+"""Finds a command's events and writes them into the outbox, in its transaction, and takes them out again.
 
 Invariants:
 * the positions of one key's events rise, also over splits and merges, because log indexes do;
@@ -10,7 +10,8 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.header_format import split_headers
 from dwd.base.notifications import Event, RequestOrigin, Rule, cursor_name, decode_rules, has_exact_names
 from dwd.base.versions import CURRENT
 from dwd.meta.core.receipt import Receipt
@@ -26,6 +27,8 @@ _BY_ACTION = {"CopyObject": Event.COPIED, "PostObject": Event.POSTED, "Browsing/
 _BY_LIFECYCLE = {Event.DELETED: Event.EXPIRED, Event.MARKED: Event.EXPIRY_MARKED}
 _CREATIONS = (Event.PUT, Event.COMPLETED)
 _HEAD = "FROM outbox WHERE bucket = ? AND webhook = ? AND (position, key) <= (?, ?)"
+_TAGGING = {"PutObjectTagging": Event.TAGGED, "DeleteObjectTagging": Event.UNTAGGED}
+"""These requests are events even if the tags stay the same. An access list that stays the same is none."""
 
 
 class _Subscription(NamedTuple):
@@ -138,3 +141,29 @@ def _readable(kept: bytes) -> tuple[Rule, ...]:
         return decode_rules(kept)
     except Corrupt:  # the worker logs it; raising it here would stop every replica
         return ()
+
+
+def changes(
+    before: bytes, after: bytes, origin: RequestOrigin | None, *, version: int, size: int, etag: str
+) -> list[ObjectChange]:
+    """Returns nothing for headers that cannot be read: a shard takes any bytes as headers."""
+    try:
+        old, new = split_headers(before).more, split_headers(after).more
+    except (Corrupt, VersionRefused):
+        return []
+    events = []
+    if origin is not None and origin.action in _TAGGING:
+        events.append(_TAGGING[origin.action])
+    elif old.get("tags") != new.get("tags"):
+        events.append(Event.TAGGED if new.get("tags") else Event.UNTAGGED)
+    if old.get("access") != new.get("access"):
+        events.append(Event.ACL_SET)
+    if old.get("class") != new.get("class"):
+        events.append(Event.TRANSITIONED)
+    was, until = old.get("restored", 0), new.get("restored", 0)
+    if was != until:  # an archived object can be read at once, so its restore is complete when it begins
+        events += [Event.RESTORE_BEGUN, Event.RESTORED] if until else [Event.RESTORE_EXPIRED]
+    storage_class = new.get("class", "")
+    if not isinstance(storage_class, str) or type(until) is not int:
+        return []
+    return [ObjectChange(event, version, size, etag, storage_class, until) for event in events]

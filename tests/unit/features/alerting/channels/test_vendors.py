@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from dwd.features.alerting.api.channels import try_channel
 from dwd.features.alerting.channels.core.channel import OpsGenieOptions
 from dwd.features.alerting.channels.core.notification import Action, Delivered, Refused, Retry
 from dwd.features.alerting.channels.sender import deliver
-from dwd.features.alerting.channels.trial import try_channel
 from dwd.features.alerting.core.rule import Severity
 from tests.fakes.manual_clock import EPOCH_MS, ManualClock
 from tests.fakes.vendors import (

@@ -17,7 +17,7 @@ from dwd.base.formats.audit.verifier import Broken, verify
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.wiring import retention_context
-from dwd.features.compliance.reports.builder import evidence
+from dwd.features.compliance.reports.builder import reports
 from tests.fakes.audit_retention_node import act, exported, hot_history
 from tests.fakes.features import FakeContext
 from tests.fakes.memory_audit_log import MemoryAuditLog
@@ -113,4 +113,4 @@ async def test_export_without_a_quorum_says_so_and_is_no_evidence(trail: MemoryA
     context: Any = FakeContext(components={retention_context: SimpleNamespace(history=history)})
     period: Any = SimpleNamespace(from_unix_ms=1, to_unix_ms=99)
     with pytest.raises(Unavailable, match="no quorum"):
-        await anext(evidence._audit(context, period))
+        await anext(reports._audit(context, period))

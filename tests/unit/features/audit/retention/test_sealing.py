@@ -17,8 +17,8 @@ from dwd.base.formats.audit.verifier import verify
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
 from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.retention import archiver, full_log, segments
 from dwd.features.audit.retention import archiver as sealer
-from dwd.features.audit.retention import expiry, full_log, reconciler, segments
 from dwd.features.audit.retention.proofs import prove
 from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.objects.bodies import GivenBody
@@ -192,7 +192,7 @@ async def test_sealing_and_trimming_go_on_and_tell_when_a_recovery_has_lost_seal
     await kept.settle(2)  # control hears of the recovery late, and meanwhile more may be sealed
     kept.recoveries = 1
     await kept.settle()
-    told = [one.detail for one in kept.trail.acts if one.action == reconciler.ACTION]
+    told = [one.detail for one in kept.trail.acts if one.action == archiver.RECONCILE_ACTION]
     assert [f"sealed records {left + 1} to" in detail for detail in told] == [True] * (left < 10)
     before, count = await exported(kept.history), len(kept.trail.records)
     await kept.settle(91)
@@ -220,7 +220,7 @@ async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_p
         held = await kept.archive.open()
         await kept.archive._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock
         await kept.settle(2)
-        assert [one.target for one in kept.trail.acts if one.action == expiry.ACTION] == [expiring.key]
+        assert [one.target for one in kept.trail.acts if one.action == archiver.EXPIRY_ACTION] == [expiring.key]
         assert [one.key.partition("-")[0][-2:] for one in await entries(kept)] == ["03"]
         await kept.set(RETENTION_YEARS, "100")
         assert verify([await exported(kept.history)], await kept.trail.public_key()).first == 3
@@ -245,10 +245,10 @@ async def test_segment_with_a_hold_of_its_own_is_neither_recorded_nor_hidden(tmp
         await kept.archive._objects.lock_version(
             TRANSFER, entry.bucket, entry.key, version=entry.version, hold=True, deadline=soon()
         )
-        monkeypatch.setattr(expiry.Expiry, "_has_expired", lambda *_: True)
+        monkeypatch.setattr(archiver.Expiry, "_has_expired", lambda *_: True)
         await kept.settle(2)
         assert not (await kept.archive.current()).expired
-        assert expiry.ACTION not in {one.action for one in kept.trail.acts}
+        assert archiver.EXPIRY_ACTION not in {one.action for one in kept.trail.acts}
 
 
 async def test_records_that_a_reader_needs_are_not_trimmed(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.json_form import from_json
 from dwd.features.audit.siem.core import syslog
 from dwd.features.audit.siem.core.sinks import Sink, SinkKind, checked, vendor_port
-from dwd.features.audit.siem.defaults import with_message_size, with_port
+from dwd.features.audit.siem.delivery import with_message_size, with_port
 from tests.fakes.audit_nodes import act
 from tests.fakes.memory_audit_log import MemoryAuditLog
 

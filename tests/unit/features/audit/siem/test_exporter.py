@@ -19,8 +19,7 @@ from dwd.features.audit.recording.metrics import SIEM_LAG
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink, SinkKind
 from dwd.features.audit.siem.delivery import deliver
-from dwd.features.audit.siem.exporter import BACK_OFF_SECONDS_MAX, BATCH_RECORDS, SiemExporter
-from dwd.features.audit.siem.outbox import REWOUND_ACTION, Outbox
+from dwd.features.audit.siem.exporter import BACK_OFF_SECONDS_MAX, BATCH_RECORDS, REWOUND_ACTION, Outbox, SiemExporter
 from dwd.features.audit.siem.store import SinkStore
 from dwd.net.keys.keyring import new_keyring
 from dwd.runtime.tasks import Tasks

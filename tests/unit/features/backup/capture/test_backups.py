@@ -18,7 +18,7 @@ from dwd.base.json_form import from_json
 from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
 from dwd.features.backup.api import backups
-from dwd.features.backup.capture import archiver, copier, holds, pace, shipper, tree_builder
+from dwd.features.backup.capture import archiver, copier, holds, pace, tree_builder
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.run_job import RunKind
@@ -142,7 +142,7 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.0)
     monkeypatch.setattr(holds, "CHANGES_A_PAGE", 3)
     monkeypatch.setattr(tree_builder, "ROWS_A_PAGE", 3)
-    monkeypatch.setattr(shipper, "SEGMENT_BYTES", 1)
+    monkeypatch.setattr(archiver, "SEGMENT_BYTES", 1)
     async with dr_node(tmp_path / "node", backup_kinds, shards=2) as node:
         directory, parts = tmp_path / "repo", node.parts
         directory.mkdir()
@@ -329,7 +329,7 @@ async def test_idle_archiver_writes_nothing(scene: Scene) -> None:
     await scene.set(continuous=True)
     await scene.run()
     policy, track = (await Archiver(scene.parts)._wanted())["p"]
-    one, meta = shipper.Shipper(scene.parts, "p", policy, track), scene.parts.meta
+    one, meta = archiver.Shipper(scene.parts, "p", policy, track), scene.parts.meta
     await one.ship(Stamp(0))
     before = (scene.files(""), [meta.position(shard) for shard in meta.shards()])
     await one.ship(Stamp(0))
@@ -401,7 +401,7 @@ async def test_rpo_counts_a_change_of_control(scene: Scene, *, continuous: bool)
         policy, track = await policies(scene.parts).find("p"), await policy_cursors(scene.parts).find("p")
         assert policy is not None
         assert track is not None
-        await shipper.Shipper(scene.parts, "p", policy.value, track.value).ship(Stamp(0))
+        await archiver.Shipper(scene.parts, "p", policy.value, track.value).ship(Stamp(0))
     else:
         await scene.run()
     assert await rpo() == 0

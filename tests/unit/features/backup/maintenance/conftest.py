@@ -11,8 +11,8 @@ import pytest
 
 from dwd.base.ids import Stamp
 from dwd.features.backup.api import repositories
+from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.policy_cursors import policy_cursors
-from dwd.features.backup.capture.shipper import Shipper
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named
 from dwd.features.backup.context import dr_context

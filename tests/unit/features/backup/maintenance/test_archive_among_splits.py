@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import Stamp
-from dwd.features.backup.capture import archiver, holds, policy_cursors, shipper
+from dwd.features.backup.capture import archiver, holds, policy_cursors
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import Policy, gaps, policies
@@ -85,7 +85,7 @@ async def test_archive_is_whole_when_a_trim_reached_one_shard_before_a_merge(
     send = holds.Hold.send
     with monkeypatch.context() as patch:
         patch.setattr(holds.Hold, "send", dying)
-        patch.setattr(shipper, "SEGMENT_BYTES", 2048)
+        patch.setattr(archiver, "SEGMENT_BYTES", 2048)
         with pytest.raises(Unavailable):
             await keep.ship("c")
     await reshard()

@@ -18,8 +18,8 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.ids import Stamp
+from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.policy_cursors import policy_cursors
-from dwd.features.backup.capture.shipper import Shipper
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import written
 from dwd.features.backup.repository.targets.directory import DirectoryTarget

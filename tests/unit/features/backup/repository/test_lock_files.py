@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Busy, DwError, SafetyRefused, Unavailable
-from dwd.features.backup.repository.targets import lock_files
+from dwd.features.backup.repository.targets import s3
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.refusals import refusal
 from dwd.objects.s3client.core.requests import Signer
@@ -56,7 +56,7 @@ async def test_second_writer_is_refused_when_the_first_is_paused_for_long(target
     async def second():
         assert await code_of(target.put(path, [b"2"]), SafetyRefused) == "repository.stale_lock"
 
-    monkeypatch.setattr(lock_files, "STALE_SECONDS", -1)
+    monkeypatch.setattr(s3, "STALE_SECONDS", -1)
     before_writes(monkeypatch, second)
     assert await target.put(path, [b"1"])
     assert [one.path async for one in target.files()] == [path]
@@ -66,7 +66,7 @@ async def test_lock_stays_until_it_is_stale_when_any_try_may_still_arrive(target
     before_writes(monkeypatch, *(AsyncMock(side_effect=refusal(status, {}, b"").error) for status in (504, 403)))
     assert await code_of(target.put("a", [b"0"]), DwError) == "remote.denied"
     assert await code_of(target.put("a", [b"1"]), Busy) == "repository.file_locked"
-    monkeypatch.setattr(lock_files, "STALE_SECONDS", -1)
+    monkeypatch.setattr(s3, "STALE_SECONDS", -1)
     assert await target.put("a", [b"2"])
     assert [one.path async for one in target.files()] == ["a"]
 

@@ -28,10 +28,10 @@ from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.audit.siem.core.sinks import Cursor, Sink, SinkKind
 from dwd.features.audit.siem.store import SinkStore
 from dwd.features.backup.capture import tree_builder
+from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.policies import set_policy
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
-from dwd.features.backup.capture.shipper import Shipper
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Repo, policies, repos
 from dwd.features.backup.catalogue.lookup import open_named

@@ -11,9 +11,8 @@ import pytest
 from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import BlockId, Stamp, stamp_of
 from dwd.features.backup.capture import copier, flush
-from dwd.features.backup.capture.archiver import Archiver
+from dwd.features.backup.capture.archiver import Archiver, Shipper
 from dwd.features.backup.capture.policy_cursors import end_archive
-from dwd.features.backup.capture.shipper import Shipper
 from dwd.features.backup.capture.status import Status, status_of
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.repository.writer import Writer

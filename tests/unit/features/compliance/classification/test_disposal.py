@@ -21,8 +21,7 @@ from dwd.base.versions import Versioning
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Statement
-from dwd.features.compliance.classification.disposal.job import STEPS, DisposalKind
-from dwd.features.compliance.classification.disposal.restores import restores_meanwhile
+from dwd.features.compliance.classification.disposal.job import STEPS, DisposalKind, restores_meanwhile
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject

@@ -20,7 +20,7 @@ from dwd.base.json_form import to_json
 from dwd.base.reports.bodies import body_of
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
-from dwd.features.compliance.reports.core import control_status
+from dwd.features.compliance.reports.core import assessment
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.forms import sheet_of
 from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Origin, Period, Report, Sample, period_of
@@ -128,9 +128,7 @@ def test_long_list_of_exceptions_keeps_the_violations_and_says_how_many_it_leave
 @given(st.lists(st.lists(st.sampled_from([*State, None]), min_size=10, max_size=10), min_size=1, max_size=3))
 def test_course_agrees_with_judging_each_moment_by_itself(checks: list[list[State | None]]) -> None:
     lines = [[days(10 * n, 10 * n + 10, state) for n, state in enumerate(line) if state] for line in checks]
-    course = control_status.period_result(
-        [span for line in lines for span in control_status.covering(line, PERIOD)], PERIOD
-    )
+    course = assessment.period_result([span for line in lines for span in assessment.covering(line, PERIOD)], PERIOD)
     rank = list(State).index
     moments = [max((state or State.NOT_ASSESSED for state in at), key=rank) for at in zip(*checks, strict=True)]
     assert course.state is max(moments, key=rank)

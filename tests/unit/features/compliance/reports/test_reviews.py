@@ -19,8 +19,7 @@ from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports import reviews as keeping
 from dwd.features.compliance.reports.core.reviews import Stage
 from dwd.features.compliance.reports.holders import Holders
-from dwd.features.compliance.reports.review_watch import ReviewWatch
-from dwd.features.compliance.reports.reviews import Reviews
+from dwd.features.compliance.reports.reviews import Reviews, ReviewWatch
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import (
     AddOperator,

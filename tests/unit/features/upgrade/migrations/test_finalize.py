@@ -13,9 +13,9 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
 from dwd.base.releases import THIS, series_at
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
+from dwd.features.upgrade.migrations.engine import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.features.upgrade.migrations.status import State
-from dwd.features.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
 from dwd.meta.core.control.commands import AskJob, BeginResharding, EndResharding, SetSetting
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion

@@ -15,7 +15,7 @@ import pytest
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
 from dwd.base.migrations import Scope
 from dwd.blocks.devices.marker import lock_directory
-from dwd.features.upgrade.offline import working_copy
+from dwd.features.upgrade.offline import migrator
 from dwd.features.upgrade.offline.definitions import Catalogue, Reformatting, Way
 from dwd.features.upgrade.offline.history import MigrationHistory
 from dwd.features.upgrade.offline.images import imaging
@@ -64,12 +64,12 @@ class Machine:
         return self.migrator(*migrations).migrate([self.index, self.archive], NOW, BACKWARD)
 
     def copies(self) -> list[Path]:
-        return list(self.root.rglob(f"*{working_copy.SUFFIX}*"))
+        return list(self.root.rglob(f"*{migrator.SUFFIX}*"))
 
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
-    monkeypatch.setattr(working_copy, "BATCH_ROWS", 7)
+    monkeypatch.setattr(migrator, "BATCH_ROWS", 7)
     made = Machine(tmp_path / "node")
     populate_index(made.index.path, ROWS)
     return made
@@ -209,7 +209,7 @@ def test_store_is_untouched_when_the_disk_fills_in_mid_migration(machine: Machin
 
 
 def test_no_copy_is_begun_when_it_would_fill_the_disk(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, _path: (working_copy.SPACE_LEFT_BYTES, 1 << 40))
+    monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, _path: (migrator.SPACE_LEFT_BYTES, 1 << 40))
     (refused,) = machine.forward()
     assert refused.error is not None
     assert "needs 64" in refused.error.message

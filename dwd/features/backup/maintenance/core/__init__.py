@@ -1,1 +1,0 @@
-"""Decides which backups are retained, without I/O."""
