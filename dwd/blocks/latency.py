@@ -11,6 +11,7 @@ Source: hedging after a high percentile: Dean & Barroso 2013, "The Tail at Scale
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -245,3 +246,13 @@ class Latencies:
         if record is None:
             record = self._records[device] = _Record()
         return record
+
+
+class UnhedgedLatencies(Latencies):
+    """Treats no device as slow. The reads of repair are never hedged, because a device delays them on purpose."""
+
+    def read_hedge_seconds(self, device: DeviceId) -> float:  # noqa: ARG002
+        return math.inf
+
+    def sluggish(self, device: DeviceId) -> bool:  # noqa: ARG002
+        return False

@@ -21,7 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import DeviceId
 from dwd.blocks.codec import Piece, pieces_of, rebuild
-from dwd.blocks.devices.fragments import Fetched, Fragments
+from dwd.blocks.devices.fragments import Fetched, Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
@@ -81,10 +81,13 @@ class BlockReader:
         tasks: Tasks,
         clock: Clock,
         balancer: Balancer,
+        purpose: Purpose = Purpose.CLIENT,
     ) -> None:
         self.topology, self.fragments, self.latencies = topology, fragments, latencies
         self.reports, self.tasks, self.clock = reports, tasks, clock
         self._balancer = balancer
+        self.purpose = purpose
+        """Devices pace the reads of repair."""
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
@@ -155,7 +158,7 @@ class BlockReader:
         began = self.latencies.began(device)
         deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
         try:
-            await self.fragments.get(device, key, offset=0, length=1, deadline=deadline)
+            await self.fragments.get(device, key, offset=0, length=1, deadline=deadline, purpose=self.purpose)
         except (NotFound, Corrupt):
             self.latencies.answered(device, began, write=False)
         except Busy:
@@ -324,7 +327,9 @@ class _BlockRead:
         key = FragmentKey(self.block.block, index)
         self._active.begin(
             _Request(index, start, end, device, began, began + reader.latencies.read_hedge_seconds(device)),
-            lambda: reader.fragments.get(device, key, offset=start, length=end - start, deadline=deadline),
+            lambda: reader.fragments.get(
+                device, key, offset=start, length=end - start, deadline=deadline, purpose=reader.purpose
+            ),
         )
 
     def _direct(self) -> list[memoryview] | None:

@@ -23,7 +23,7 @@ from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.blocks.latency import Latencies
+from dwd.blocks.latency import Latencies, UnhedgedLatencies
 from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
     Choice,
@@ -42,7 +42,6 @@ from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader, locations
 from dwd.blocks.remote_tiers import AWAY, TierStore
-from dwd.blocks.repair_reads import repair_reader
 from dwd.blocks.reports import Reports
 from dwd.blocks.write_faults import Leftovers, WriteFault
 from dwd.blocks.writer import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, WriteRules
@@ -331,9 +330,10 @@ class ErasureBlockStore:
 
     def repair_reader(self, purpose: Purpose) -> BlockReader:
         """For repair, which goes when clients let it."""
-        return repair_reader(
+        return BlockReader(
             topology=self._topology,
             fragments=self._fragments,
+            latencies=UnhedgedLatencies(self._clock),
             reports=self.reports,
             tasks=self._tasks,
             clock=self._clock,

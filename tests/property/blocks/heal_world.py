@@ -30,12 +30,12 @@ from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.healing.rebuild import Rebuilder
 from dwd.blocks.healing.rebuild_messages import RebuildOrder, RebuildReport
 from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
+from dwd.blocks.latency import UnhedgedLatencies
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.blocks.reader import locations
-from dwd.blocks.repair_reads import repair_reader
+from dwd.blocks.reader import BlockReader, locations
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
 from dwd.meta.core.migrations.commands import SetVersion
@@ -227,9 +227,10 @@ class World:
     def rebuilder(self) -> Rebuilder:
         fragments = self.fragments()
         readers = {
-            purpose: repair_reader(
+            purpose: BlockReader(
                 topology=self.topology(),
                 fragments=fragments,
+                latencies=UnhedgedLatencies(self.clock),
                 reports=Reports(),
                 tasks=self.tasks,
                 clock=self.clock,
