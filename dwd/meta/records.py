@@ -6,7 +6,7 @@ Hazard: records outlive the daemon that wrote them. A type may only gain fields,
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import field
+from dataclasses import field, replace
 from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.clock import Clock
@@ -16,7 +16,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
@@ -25,6 +25,7 @@ from dwd.net.pki.rewrap import RECORD_PURPOSE
 
 A = TypeVar("A")
 V = TypeVar("V")
+ReadRecords = Callable[[ListRecords], Awaitable[RecordsAnswer]]
 
 UPDATE_ATTEMPTS = 20
 
@@ -75,14 +76,9 @@ class Records(Generic[V]):
 
     async def each(self, prefix: str = "") -> AsyncIterator[Kept[V]]:
         """Yields the records whose names begin so, in the order of their names."""
-        after, more = "", True
-        while more:
-            query = ListRecords(prefix=self._folder + prefix, after=after)
-            answer = await self._meta.read(query, deadline=self._deadline())
-            more = answer.more
-            for row in answer.records:
-                after = row.path
-                yield self._kept(row)
+        query = ListRecords(prefix=self._folder + prefix)
+        async for row in each_row(lambda page: self._meta.read(page, deadline=self._deadline()), query):
+            yield self._kept(row)
 
     def known(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
         """Returns what this node's copy holds, which may be behind. It needs no quorum, and wakes nobody.
@@ -161,6 +157,17 @@ class Records(Generic[V]):
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+async def each_row(read: ReadRecords, query: ListRecords) -> AsyncIterator[RecordRow]:
+    """Yields the rows of all pages of the query, in the order of their paths."""
+    after, more = query.after, True
+    while more:
+        answer = await read(replace(query, after=after))
+        more = answer.more
+        for row in answer.records:
+            after = row.path
+            yield row
 
 
 async def until_uncontended(

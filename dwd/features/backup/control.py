@@ -28,6 +28,7 @@ from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing, UserRow
+from dwd.meta.records import each_row
 from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.pki.rewrap import RECORD_PURPOSE
@@ -87,13 +88,9 @@ async def save_records(dr: DrContext) -> SavedRecords:
 
 async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
     """Yields the records of a kind from this node's copy of control."""
-    after, more = "", dr.meta.view.has_records(kind)
-    while more:
-        query = ListRecords(prefix=f"{kind}/", after=after, limit=RECORDS_A_TURN)
-        page = await dr.meta.read_nearby(CONTROL_GROUP, query, deadline=dr.deadline())
-        more = page.more
-        for row in page.records:
-            after = row.path
+    if dr.meta.view.has_records(kind):
+        query = ListRecords(prefix=f"{kind}/", limit=RECORDS_A_TURN)
+        async for row in each_row(lambda page: dr.meta.read_nearby(CONTROL_GROUP, page, deadline=dr.deadline()), query):
             yield row
 
 

@@ -24,7 +24,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
-from dwd.meta.records import Records
+from dwd.meta.records import Records, each_row
 from dwd.runtime import lazy
 from dwd.runtime.worker import Progress
 
@@ -43,13 +43,8 @@ class MonthlyReports:
 
     async def names(self) -> list[str]:
         """Returns the months whose reports are stored, oldest first."""
-        paths: list[str] = []
-        more = True
-        while more:
-            page = await self._reader.read(ListRecords(prefix=f"{_KIND}/", after=paths[-1] if paths else ""))
-            paths += [row.path for row in page.records]
-            more = page.more
-        return [path.removeprefix(f"{_KIND}/") for path in paths]
+        rows = each_row(self._reader.read, ListRecords(prefix=f"{_KIND}/"))
+        return [row.path.removeprefix(f"{_KIND}/") async for row in rows]
 
     async def stored(self, month: str) -> tuple[Report | None, int]:
         """Returns a stored report with its revision."""

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
@@ -36,13 +36,12 @@ from dwd.features.alerting.engine.core.values import (
     RuleOverride,
     Silence,
 )
-from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.core.query import Query
-from dwd.meta.records import RecordBackend, RecordCopy, numbered, until_uncontended
+from dwd.meta.records import ReadRecords, RecordBackend, RecordCopy, each_row, numbered, until_uncontended
 from dwd.runtime.turns import in_turns
 
 A = TypeVar("A")
-Read = Callable[[ListRecords], Awaitable[RecordsAnswer]]
 
 HEAD, OPEN, MESSAGES, HISTORY = "alerts/head", "alerts/open/", "alerts/message/", "alerts/history/"
 HISTORY_MAX = 5_000
@@ -138,7 +137,7 @@ class EngineStore:
 
     async def history(self, *, nearby: bool = False) -> AsyncIterator[Alert]:
         """Yields the resolved alerts, in the order of their ends."""
-        async for row in _each(self._reader(nearby=nearby), HISTORY):
+        async for row in each_row(self._reader(nearby=nearby), ListRecords(prefix=HISTORY, limit=PIECE)):
             yield from_json(Alert, row.body)
 
     async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> None:
@@ -148,7 +147,7 @@ class EngineStore:
         receipt = await self._control.control(command, deadline=self._clock.monotonic() + WRITE_SECONDS)
         self._revision, self._stored = receipt.index, after
 
-    async def _load(self, read: Read) -> tuple[int, EngineState]:
+    async def _load(self, read: ReadRecords) -> tuple[int, EngineState]:
         head = await _find(read, HEAD)
         if head is None:
             return ABSENT, EngineState()
@@ -156,7 +155,7 @@ class EngineStore:
             return self._revision, self._stored
         tables: dict[str, dict[Any, Any]] = {name: {} for name in _TABLES}
         decoded: dict[str, tuple[int, object]] = {}
-        async for row in _each(read, OPEN):
+        async for row in each_row(read, ListRecords(prefix=OPEN, limit=PIECE)):
             name = row.path.removeprefix(OPEN).partition("/")[0]
             if table := _TABLES.get(name):
                 revision, value = self._decoded.get(row.path, (ABSENT, None))
@@ -169,7 +168,7 @@ class EngineStore:
             self._revision, self._stored = head.revision, stored
         return head.revision, stored
 
-    def _reader(self, *, nearby: bool) -> Read:
+    def _reader(self, *, nearby: bool) -> ReadRecords:
         ask = partial(self._control.read_nearby, CONTROL_GROUP) if nearby else self._control.read
         return lambda query: ask(query, deadline=self._clock.monotonic() + READ_SECONDS)
 
@@ -208,15 +207,5 @@ def _path(table: str, key: object) -> str:
     return f"{OPEN}{table}/{name}"
 
 
-async def _find(read: Read, path: str) -> RecordRow | None:
+async def _find(read: ReadRecords, path: str) -> RecordRow | None:
     return next((row for row in (await read(ListRecords(prefix=path, limit=1))).records if row.path == path), None)
-
-
-async def _each(read: Read, prefix: str) -> AsyncIterator[RecordRow]:
-    after, more = "", True
-    while more:
-        answer = await read(ListRecords(prefix=prefix, after=after, limit=PIECE))
-        more = answer.more
-        for row in answer.records:
-            after = row.path
-            yield row

@@ -13,7 +13,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow
-from dwd.meta.records import Records, until_uncontended
+from dwd.meta.records import Records, each_row, until_uncontended
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 
@@ -44,15 +44,10 @@ class VerifiedRecords(Generic[V]):
 
     async def each(self, prefix: str = "") -> AsyncIterator[tuple[str, V]]:
         """Yields the current names and values from the control group. The local copy is then equally recent."""
-        after, more = "", True
-        while more:
-            query = ListRecords(prefix=self._folder + prefix, after=after, limit=100)
-            answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
-            more = answer.more
-            for row in answer.records:
-                after = row.path
-                if opened := self._open(row):
-                    yield opened
+        meta, query = self._meta, ListRecords(prefix=self._folder + prefix, limit=100)
+        async for row in each_row(lambda page: meta.read(page, deadline=self._clock.monotonic() + CALL_SECONDS), query):
+            if opened := self._open(row):
+                yield opened
 
     async def put(self, name: str, value: V, *, expected: int | None = None) -> None:
         """Stores a value. The local copy has it on return."""
