@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from enum import Enum
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments, HeldFragment
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.reader import locations
+from dwd.runtime.concurrency import fan_out
 
 ASKS_AT_ONCE = 16
 ASK_SECONDS = 10.0
@@ -66,30 +65,20 @@ class Recount:
         self, asked: Mapping[DeviceId, Sequence[BlockId]], *, verify: bool, deadline: float
     ) -> dict[DeviceId, dict[tuple[BlockId, int], HeldFragment] | None]:
         """What each device holds of the blocks it is asked for; None: it does not answer."""
-        gate = asyncio.Semaphore(ASKS_AT_ONCE)
-        answers: dict[DeviceId, dict[tuple[BlockId, int], HeldFragment] | None] = {}
 
-        async def one(device: DeviceId, blocks: Sequence[BlockId]) -> None:
-            view = self._topology.devices().get(device)
-            answers[device] = None
-            if view is None or view.health is not DeviceHealth.UP:
-                return
+        async def one(device: DeviceId) -> dict[tuple[BlockId, int], HeldFragment]:
             found: dict[tuple[BlockId, int], HeldFragment] = {}
-            async with gate:
-                try:
-                    for at in range(0, len(blocks), BLOCKS_ASKED_MAX):
-                        piece = blocks[at : at + BLOCKS_ASKED_MAX]
-                        until = min(deadline, self._clock.monotonic() + ASK_SECONDS) if not verify else deadline
-                        for fragment in await self._fragments.held(device, piece, verify=verify, deadline=until):
-                            found[fragment.key.block, fragment.key.index] = fragment
-                except DwError:
-                    return
-            answers[device] = found
+            for at in range(0, len(asked[device]), BLOCKS_ASKED_MAX):
+                piece = asked[device][at : at + BLOCKS_ASKED_MAX]
+                until = min(deadline, self._clock.monotonic() + ASK_SECONDS) if not verify else deadline
+                for fragment in await self._fragments.held(device, piece, verify=verify, deadline=until):
+                    found[fragment.key.block, fragment.key.index] = fragment
+            return found
 
-        async with asyncio.TaskGroup() as group:
-            for device, blocks in asked.items():
-                _ = group.create_task(one(device, blocks))
-        return answers
+        views = self._topology.devices()
+        up = [device for device in asked if device in views and views[device].health is DeviceHealth.UP]
+        answers = await fan_out(up, one, at_once=ASKS_AT_ONCE)
+        return {device: answers.get(device) for device in asked}
 
 
 def _state(

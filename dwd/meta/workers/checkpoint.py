@@ -7,7 +7,6 @@ when enough has changed, or when somebody is suspected, asks every member for wh
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -23,6 +22,7 @@ from dwd.meta.state_check import StateChecker, StateCheckPeers
 from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.host.host import Host
 from dwd.raft.status import GroupStatus
+from dwd.runtime.concurrency import fan_out
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
@@ -168,19 +168,15 @@ class CheckpointWorker:
     async def _ask_all(self, status: GroupStatus, index: LogIndex) -> list[MemberReport]:
         members = [m for m in status.configuration.members if m.role is not MemberRole.WITNESS]
         voters = {m.replica for m in status.configuration.voters()}
-        said = await asyncio.gather(*(self._ask(status.group, member, index) for member in members))
+        said = await fan_out(members, lambda member: self._ask(status.group, member, index))
         return [
-            MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=told)
-            for m, told in zip(members, said, strict=True)
+            MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=said.get(m)) for m in members
         ]
 
-    async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport | None:
-        try:
-            if member.node == self._node:
-                return await self._checker.report_state(group, member.replica, index)
-            return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
-        except DwError:
-            return None
+    async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport:
+        if member.node == self._node:
+            return await self._checker.report_state(group, member.replica, index)
+        return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
 
     async def _carry_out(self, status: GroupStatus, verdict: StateComparison) -> None:
         """A wrong leader deals with nobody but itself: who replaces it finds the others."""

@@ -20,6 +20,7 @@ from dwd.meta.core.absences import FAILOVER_JOBS, not_leading
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
+from dwd.runtime.concurrency import fan_out
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
@@ -86,10 +87,10 @@ class LeadershipWorker:
         return Progress.BUSY if moves else Progress.IDLE
 
     def _takers(self) -> frozenset[NodeId]:
-        active = frozenset(row.node for row in self._idle_groups() if row.standing is NodeStanding.ACTIVE)
+        active = frozenset(row.node for row in self._settled_nodes() if row.standing is NodeStanding.ACTIVE)
         return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
 
-    def _idle_groups(self) -> list[NodeRow]:
+    def _settled_nodes(self) -> list[NodeRow]:
         """Returns the nodes that have been up for a while. The others are given nothing, and keep what they lead."""
         since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
         rows = self._client.view.topology().nodes
@@ -97,18 +98,15 @@ class LeadershipWorker:
 
     async def _ask(self) -> Mapping[NodeId, Leading]:
         """Nodes that do not answer lead nothing as far as this goes, and are given nothing."""
-        nodes = iter([row.node for row in self._idle_groups()])
-        led: dict[NodeId, Leading] = {}
 
-        async def ask() -> None:
-            for node in nodes:
-                try:
-                    led[node] = await self._leaderships.tell(node, seconds=ASK_SECONDS)
-                except DwError as error:
-                    _log.debug("a node did not say what it leads", member_node=hex_id(node), error=str(error))
+        async def ask(node: NodeId) -> Leading:
+            try:
+                return await self._leaderships.tell(node, seconds=ASK_SECONDS)
+            except DwError as error:
+                _log.debug("a node did not say what it leads", member_node=hex_id(node), error=str(error))
+                raise
 
-        await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
-        return led
+        return await fan_out([row.node for row in self._settled_nodes()], ask, at_once=ASKED_AT_ONCE)
 
     async def _move(self, move: Move) -> None:
         self._resting[move.group] = self._clock.monotonic() + REST_SECONDS

@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
 from dwd.base.json_form import from_json, to_json
 from dwd.features.alerting.engine.core.outage import Outage
@@ -14,6 +14,7 @@ from dwd.meta.client import MetaClient
 from dwd.raft.core.types import MemberRole
 from dwd.raft.host.host import Host
 from dwd.raft.rpc.clocks import GrpcClocks
+from dwd.runtime.concurrency import fan_out
 from dwd.runtime.files import Files
 
 SILENCE_SECONDS = 3.0
@@ -53,7 +54,8 @@ class ControlQuorum:
         order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})
         order.sort(key=lambda node: node not in voters)
         before = order[: order.index(self._node)]
-        return not any(await asyncio.gather(*map(self._answers, {*before[:ASKED_MAX], *before[-ASKED_MAX:]})))
+        asked = {*before[:ASKED_MAX], *before[-ASKED_MAX:]}
+        return not await fan_out(asked, lambda node: self._clocks.unix_ms(node, seconds=ASK_SECONDS))
 
     def _leaders_resign(self) -> bool:
         """Voters with full disks still elect leaders. Each resigns at once, but its followers are not told."""
@@ -72,13 +74,6 @@ class ControlQuorum:
     def _voters(self) -> set[NodeId]:
         members = self._host.status(CONTROL_GROUP).configuration.members
         return {member.node for member in members if member.role is MemberRole.VOTER}
-
-    async def _answers(self, node: NodeId) -> bool:
-        try:
-            _ = await self._clocks.unix_ms(node, seconds=ASK_SECONDS)
-        except DwError:
-            return False
-        return True
 
 
 class OutageFile:

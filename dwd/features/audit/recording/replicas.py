@@ -30,6 +30,7 @@ from dwd.meta.core.query import StaleQuery
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.local import LocalGroups
 from dwd.meta.peers import Peers
+from dwd.runtime.concurrency import fan_out
 
 A = TypeVar("A")
 
@@ -127,12 +128,8 @@ class Replicas:
             return
         self._suspected_at = self._clock.monotonic()
         _log.error("a replica of the audit trail is wrong", why=why)
-
-        async def tell(node: NodeId) -> None:
-            with suppress(DwError):  # it scans by itself when it starts
-                await self._suspect(node, why)
-
-        await asyncio.gather(*map(tell, {self._node, *self._holding()}))
+        # A node that does not answer scans by itself when it starts.
+        await fan_out({self._node, *self._holding()}, lambda node: self._suspect(node, why))
 
     async def _nearest(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
         if not self._meta.has_trail():

@@ -30,7 +30,7 @@ from dwd.meta.core.versions import KNOWN, Versions
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.settings import VERSION_MAX
 from dwd.meta.store.dry_run import DryRunResult
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import fan_out
 from dwd.runtime.pacing import TokenBucket
 
 LOOK_SECONDS = 0.5
@@ -263,16 +263,13 @@ class MigrationEngine:
         return sizes
 
     async def _told(self, topology: Topology) -> dict[NodeRow, NodeVersions | DwError]:
-        told = dict[NodeRow, NodeVersions | DwError]()
-
-        async def ask(row: NodeRow) -> None:
+        async def ask(row: NodeRow) -> NodeVersions | DwError:
             try:
-                told[row] = await self._nodes.tell(row.node)
+                return await self._nodes.tell(row.node)
             except DwError as error:
-                told[row] = error
+                return error
 
-        await for_each_concurrent(topology.nodes, ask, at_once=ASKED_AT_ONCE)
-        return {row: told[row] for row in topology.nodes}
+        return await fan_out(topology.nodes, ask, at_once=ASKED_AT_ONCE)
 
     async def _ask(self, group: GroupId) -> Ledger:
         return await self._meta.read_group(group, GetLedger(), deadline=self._within(CALL_SECONDS))
