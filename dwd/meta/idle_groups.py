@@ -28,10 +28,6 @@ class IdleGroups:
         """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
         self._known[group] = (index, until)
 
-    def forget(self) -> None:
-        """Forgets all groups, so that each is checked again after an outside change."""
-        self._known.clear()
-
     def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:
         known = self._known.get(group)
         return known is not None and known[0] == index and now < known[1]

@@ -30,6 +30,7 @@ from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
 
 FORMAT = 1
+OPENED_KEYS_MAX = 10_000
 STREAM_SALT_BYTES = 16
 BUCKET_PURPOSE = "bucket keys"
 NAMED_PURPOSE = "named keys"
@@ -136,10 +137,9 @@ def new_named_key(ring: Keyring, name: str) -> bytes:
 class OpenedKeys:
     """Keys of buckets, or named ones, as this node has opened them: kept while their boxes stay the same."""
 
-    def __init__(self, ring: Keyring, *, purpose: str, kept_max: int = 10_000) -> None:
+    def __init__(self, ring: Keyring, *, purpose: str) -> None:
         """`ring` is the cluster's."""
         self._ring = ring.for_purpose(purpose)
-        self._kept_max = kept_max
         self._opened: dict[str, tuple[bytes, WrappingKey]] = {}
 
     def seal(self, name: str, key: bytes) -> bytes:
@@ -152,7 +152,7 @@ class OpenedKeys:
         if known is not None and known[0] == box:
             return known[1]
         opened = WrappingKey(self._ring.open(box, context=name.encode()))
-        if len(self._opened) >= self._kept_max:
+        if len(self._opened) >= OPENED_KEYS_MAX:
             self._opened.clear()
         self._opened[name] = (box, opened)
         return opened

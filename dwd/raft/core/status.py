@@ -53,9 +53,6 @@ class NodeStatus:
     last_term: Term
     """Of the entry at `last`."""
     configuration: Configuration
-    configuration_index: LogIndex
-    configuration_pending: bool
-    """The configuration in force is not committed yet: no other change is taken."""
     tail_doubt: bool
     """The log lost its tail: the votes of this replica count only beside those of all voters, and it acknowledges
     nothing until a leader has confirmed its log. A group where this lasts has lost its quorum (`unverified_tail`)."""
