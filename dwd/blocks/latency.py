@@ -209,7 +209,7 @@ class Latencies:
 
     def show(self) -> Callable[[], None]:
         """Into the metrics; call what is returned to take it out again."""
-        unwatch = (_BREAKERS.watch(self._levels), _SLUGGISH.watch(self._sluggish_levels))
+        unwatch = (_BREAKERS.watch(self._levels), _SLUGGISH.watch(self._slow_levels))
 
         def hide() -> None:
             for one in unwatch:
@@ -237,7 +237,7 @@ class Latencies:
         for device, record in list(self._records.items()):
             yield _LEVEL[record.breaker.state], {"device": hex_id(device)}
 
-    def _sluggish_levels(self) -> Iterator[tuple[float, dict[str, str | int]]]:
+    def _slow_levels(self) -> Iterator[tuple[float, dict[str, str | int]]]:
         for device in list(self._records):
             yield float(self.sluggish(device)), {"device": hex_id(device)}
 

@@ -234,7 +234,7 @@ class _BlockRead:
 
     def _begin(self, deadline: float) -> None:
         wanted = [(p, self._where.get(p.index)) for p in self.pieces]
-        sluggish = self._sluggish()
+        sluggish = self._slow_devices()
         direct = self.profile.kind is Kind.REED_SOLOMON
         if direct and all(d is not None and d not in sluggish and self.reader.answers(d) for _, d in wanted):
             for piece, _ in wanted:
@@ -244,7 +244,7 @@ class _BlockRead:
         self._degraded = direct
         self._widen(deadline, slow=0)
 
-    def _sluggish(self) -> set[DeviceId]:
+    def _slow_devices(self) -> set[DeviceId]:
         """Returns the block's slow devices, and probes those that are due."""
         reader, found = self.reader, set()
         for index, device in self._where.items():

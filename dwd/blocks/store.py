@@ -134,7 +134,7 @@ class ErasureBlockStore:
                 crc32c=crc32c(data),
                 layout_epoch=self._topology.layout().epoch,
             )
-            await self._depot_of(stored).write(data, stored, owner=owner, deadline=deadline)
+            await self._tier_of(stored).write(data, stored, owner=owner, deadline=deadline)
             return stored
         goal = self._topology.goal(owner.bucket)
         return await self._write(data, scheme, self._topology.layout(), owner, deadline, goal, exactly=True)
@@ -294,7 +294,7 @@ class ErasureBlockStore:
         try:
             with tracing.span("blocks.read", scheme=block.profile, bytes=length):
                 if is_remote_tier(block.profile):
-                    depot = self._depot_of(block)
+                    depot = self._tier_of(block)
                     views = [await depot.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
                 else:
                     views = await self.reader.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
@@ -305,7 +305,7 @@ class ErasureBlockStore:
         telemetry.READ.add(length)
         return views
 
-    def _depot_of(self, block: StoredBlock) -> TierStore:
+    def _tier_of(self, block: StoredBlock) -> TierStore:
         if self._tiers is None:
             raise Unavailable(AWAY, f"{block.profile}, where block {block.block.hex()} is kept, is out of reach here")
         return self._tiers

@@ -40,9 +40,9 @@ class IndexPlace:
             return FragmentIndex(self._path(), self.journal, vfs=self.options.vfs), False
         except IndexDamaged as error:
             _log.warning("fragment index is damaged and will be rebuilt", device=hex_id(self.device), error=str(error))
-            return self.make_anew(), True
+            return self.recreate(), True
 
-    def make_anew(self) -> FragmentIndex:
+    def recreate(self) -> FragmentIndex:
         """Empty; opening the volumes fills it."""
         path = self._path()
         for suffix in ("", "-wal", "-shm"):
@@ -79,7 +79,7 @@ class VolumeOpener:
         loop = asyncio.get_running_loop()
         place = IndexPlace(self.path, self.marker.device, self.marker.journal, self.options, self.read_only)
         if anew:
-            index, made = await loop.run_in_executor(self.pool, place.make_anew), True
+            index, made = await loop.run_in_executor(self.pool, place.recreate), True
         else:
             index, made = await loop.run_in_executor(self.pool, place.open)
         try:
@@ -89,7 +89,7 @@ class VolumeOpener:
             except IndexDamaged:
                 index.close()
                 made = True
-                index = await loop.run_in_executor(self.pool, place.make_anew)
+                index = await loop.run_in_executor(self.pool, place.recreate)
                 volumes = self._volumes(index, on_broken)
                 found = await volumes.open(hex_id(self.marker.device), on_broken)
         except BaseException:

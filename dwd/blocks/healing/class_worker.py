@@ -75,7 +75,7 @@ class ClassWorker:
             scheme, wanted = effective
             if owned.stored.profile != scheme.scheme:
                 try:
-                    anew |= await self._store_anew(group, owned, scheme, wanted)
+                    anew |= await self._reencode(group, owned, scheme, wanted)
                 except Unavailable as error:
                     if error.code != AWAY:
                         raise
@@ -97,7 +97,7 @@ class ClassWorker:
         topology = self._meta.view.topology()
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)
 
-    async def _store_anew(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
+    async def _reencode(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
         """Whether it was. Raises what may pass by itself."""
         deadline = self._soon(BLOCK_SECONDS)
         try:

@@ -132,7 +132,7 @@ class ProfileKind:
         elif job.step_name == TELL:
             await self._tell(job)
         else:
-            await self._store_anew(job)
+            await self._reencode_all(job)
 
     async def verify(self, job: RunningJob) -> None:
         """Walks the bucket once more to check that no block has another profile. Blocks that arrived meanwhile are
@@ -177,7 +177,7 @@ class ProfileKind:
             raise Conflict("bucket.policy_changed", f"somebody gave bucket {row.name} another policy meanwhile")
         return policy_of(row, self._meta.view.topology())
 
-    async def _store_anew(self, job: RunningJob) -> None:
+    async def _reencode_all(self, job: RunningJob) -> None:
         walk = Walk.decode(job.cursor)
         while True:
             walk = await self._pass(job, walk)

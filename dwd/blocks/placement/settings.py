@@ -22,7 +22,7 @@ class _Profile(Kind[str]):
         return text
 
 
-class _ProfileOrDepot(_Profile):
+class _ProfileOrTier(_Profile):
     def parse(self, text: str) -> str:
         return text if is_remote_tier(text) else super().parse(text)
 
@@ -44,7 +44,7 @@ DEFAULT_PROFILE = Setting(
 CLASS_PLACES = {
     name: Setting(
         name=f"storage_class.{name}",
-        kind=OrWord(_ProfileOrDepot(), "default"),
+        kind=OrWord(_ProfileOrTier(), "default"),
         default=None,
         affects=f"Objects that enter the storage class {name} are stored under this profile. "
         "`dwctl storage-class set --remote` keeps them in a depot on another server instead.",

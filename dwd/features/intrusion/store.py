@@ -66,7 +66,7 @@ class IntrusionStore:
         return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain
 
     def familiar(self, who: str) -> KnownNetworks:
-        return next((_familiar(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), KnownNetworks())
+        return next((_decode_networks(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), KnownNetworks())
 
     def credential(self, claimed: str) -> Credential | None:
         if not claimed.isascii():
@@ -100,7 +100,7 @@ class IntrusionStore:
         query = ListRecords(prefix=FAMILIAR, after=self._swept, limit=SWEPT_AT_ONCE)
         page = await self._meta.read(query, deadline=self._deadline())
         self._swept = page.records[-1].path if page.more else ""
-        return {row.path: b"" for row in page.records if not _familiar(row.body).recent(self._clock.unix_ms())}
+        return {row.path: b"" for row in page.records if not _decode_networks(row.body).recent(self._clock.unix_ms())}
 
     def _of_token(self, row: ApiTokenRow | None) -> Credential | None:
         if row is None or row.standing is not Standing.ENABLED or row.expires_unix_ms <= self._clock.unix_ms():
@@ -134,5 +134,5 @@ def _lockout(body: bytes) -> Lockout:
 
 
 @lru_cache(maxsize=256)
-def _familiar(body: bytes) -> KnownNetworks:
+def _decode_networks(body: bytes) -> KnownNetworks:
     return from_json(KnownNetworks, body)

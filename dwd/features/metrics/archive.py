@@ -221,7 +221,7 @@ class Archive:
                     raise
             yield self._connection
         except (apsw.CorruptError, apsw.NotADBError, UnicodeError) as error:
-            self._begin_anew(error)
+            self._recreate(error)
             raise _failed(self._path, error) from error
         except apsw.Error as error:
             raise _failed(self._path, error) from error
@@ -246,7 +246,7 @@ class Archive:
         elif version not in FORMATS:
             raise _failed(self._path, f"it has format {version}, and this dwd reads up to {FORMATS[-1]}")
 
-    def _begin_anew(self, error: Exception) -> None:
+    def _recreate(self, error: Exception) -> None:
         _log.warning("the history of metrics is damaged, and is begun anew", path=str(self._path), error=str(error))
         self.close()
         self.saved_until = self.used_bytes = 0

@@ -245,7 +245,7 @@ def _exchange(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderVie
     if not (coming or going) or not _safe(coming, going, seen):
         return None
     promoted = [StepChange(kind=ChangeKind.PROMOTE, node=n, replica=members[n].replica) for n in coming]
-    return Step(changes=(*promoted, *(_farewell(wanted, members[n]) for n in going)))
+    return Step(changes=(*promoted, *(_demote_or_remove(wanted, members[n]) for n in going)))
 
 
 def _going(wanted: Desired, seen: LeaderView, surplus: int) -> list[NodeId]:
@@ -262,7 +262,7 @@ def _going(wanted: Desired, seen: LeaderView, surplus: int) -> list[NodeId]:
     return wrong[:surplus] if surplus > 0 else turning[:1]
 
 
-def _farewell(wanted: Desired, member: Member) -> StepChange:
+def _demote_or_remove(wanted: Desired, member: Member) -> StepChange:
     """A voter that should only listen keeps its copy."""
     listens = wanted.role_of(member.node) is MemberRole.LEARNER and member.role is MemberRole.VOTER
     kind = ChangeKind.DEMOTE if listens else ChangeKind.REMOVE

@@ -222,12 +222,12 @@ class SqliteMachine:
             return newest
         self._require_sound()
         with translated("looking up a checkpoint"):
-            return self._opened_keeper.recorded(index)
+            return self._opened_hasher.recorded(index)
 
     def scan(self, rows_max: int) -> Scan:
         self._require_sound()
         with translated("scanning the rows"):
-            return self._opened_keeper.scan(rows_max, self._position)
+            return self._opened_hasher.scan(rows_max, self._position)
 
     def quarantine(self, reason: str) -> None:
         self._generations.quarantine(reason)
@@ -265,7 +265,7 @@ class SqliteMachine:
         return self._opened
 
     @property
-    def _opened_keeper(self) -> StateHasher:
+    def _opened_hasher(self) -> StateHasher:
         _ = self._open
         return self._hasher
 

@@ -86,7 +86,7 @@ class ClockGuard:
         for unwatch in self._unwatch:
             unwatch()
 
-    def on_doubt(self, callback: Callable[[], None]) -> None:
+    def on_suspicion(self, callback: Callable[[], None]) -> None:
         """Call when the others should be asked at once."""
         self._on_doubt = callback
 

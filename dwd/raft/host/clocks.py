@@ -63,7 +63,7 @@ class ClockProbe:
 
     async def run(self) -> None:
         """Until cancelled."""
-        self._guard.on_doubt(self._hurry.set)
+        self._guard.on_suspicion(self._hurry.set)
         while True:
             self._hurry.clear()
             nodes = self._voters()

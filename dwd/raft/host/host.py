@@ -327,12 +327,12 @@ class Host(HostView):
         """
         return await self._compaction.on_demand(self._replica(group))
 
-    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
+    async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
         """Outside of the protocol: the replica here becomes its group's only voter, with its log up to `last`. Only
         when a quorum is gone for good (`dwd.raft.quorum_loss`). Idempotent. Raises NotFound, Conflict, Busy.
         """
         self._transfers.cancel(group)
-        await self._lifecycle.reseat(group, last=last, voter=voter, term=term)
+        await self._lifecycle.force_sole_voter(group, last=last, voter=voter, term=term)
 
     def stand_back(self, *, wanted: bool) -> None:
         """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""

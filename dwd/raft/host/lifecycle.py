@@ -125,7 +125,7 @@ class Lifecycle:
             if replica in (None, here):
                 await self._forget(group)
 
-    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
+    async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
         """The replica here goes on as `voter`, alone, with all its log holds (`dwd.raft.quorum_loss.sole_voter`).
         Idempotent. Raises NotFound, Conflict, Busy.
         """

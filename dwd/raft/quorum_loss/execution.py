@@ -33,7 +33,7 @@ class RecoveryHost(Protocol):
 
     def status(self, group: GroupId) -> GroupStatus: ...
 
-    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
+    async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
 
     def give_up(self, group: GroupId) -> None: ...
 
@@ -78,7 +78,7 @@ class Execution:
                 mine = own.get(plan.group)
                 if mine is not None:
                     voter = only_voter(self._node, mine.replica)
-                    await self._host.reseat(plan.group, last=plan.kept, voter=voter, term=mine.term)
+                    await self._host.force_sole_voter(plan.group, last=plan.kept, voter=voter, term=mine.term)
                     _log.warning("group carried on from here alone", group=plan.group, kept=plan.kept)
                 elif plan.chosen:
                     self._host.give_up(plan.group)

@@ -51,7 +51,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         )
 
     async def GetSloStatus(self, request: pb.GetSloStatusRequest, context: Context) -> pb.SloStatus:
-        reader, notes = self._reader, list(self._doubts())
+        reader, notes = self._reader, list(self._missing_data())
         if request.month:
             report = await self._months.report(request.month)
             period, standings, maintenance = report.period, report.standings, report.maintenance
@@ -87,7 +87,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             found, maintenance = await reader.explain(standing, period), reader.maintenance(period)
         message = explanation_message(found, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
-        message.notes.extend(self._doubts() if running else ())
+        message.notes.extend(self._missing_data() if running else ())
         if remark := below_target([found.standing]):
             message.notes.append(remark)
         return message
@@ -100,7 +100,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         content = await asyncio.to_thread(rendered, report, request.format or "markdown")
         return pb.SloReportFile(month=report.period.name, content=content, final=report.edition > 0)
 
-    def _doubts(self) -> Iterator[str]:
+    def _missing_data(self) -> Iterator[str]:
         """Says what the figures lack."""
         meta = self._context.meta
         down = [row.name for row in meta.view.topology().nodes if row.liveness is Liveness.DOWN]

@@ -56,7 +56,7 @@ def answer(reader: Reader, query: DueRestores | GetSchemeUse) -> RestoresAnswer 
 
 
 def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
-    if not classes.know_depots(reader):
+    if not classes.has_remote_tiers(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
         "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until > ? AND until <= ?"

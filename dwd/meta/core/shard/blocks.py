@@ -131,7 +131,7 @@ def check_shape(stored: StoredBlock) -> None:
 def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, storage_class: str = "") -> None:
     """Write rows with one reference. They passed `check_new`, their class `classes.check`."""
     if storage_class:
-        classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.knows_depots())
+        classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.has_remote_tiers())
     shard.tx.run_many(
         _INSERT,
         [_row(b, 1, bucket, key, None) for b in blocks],

@@ -42,7 +42,7 @@ def add_restores(tx: Tx) -> None:
         tx.run("CREATE INDEX restores_until ON restores (until)")
 
 
-def know_depots(reader: Reader) -> bool:
+def has_remote_tiers(reader: Reader) -> bool:
     return has_version(reader, DEPOTS_VERSION)
 
 

@@ -141,7 +141,7 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     if found is None or found.marker:
         raise NotFound("objects.no_such_key", "the source of the copy is not there")
     source = found.content
-    changed = shard.knows_depots() and command.source_seen not in {0, source.changed}
+    changed = shard.has_remote_tiers() and command.source_seen not in {0, source.changed}
     if changed or source.etag != command.source_etag or source.sealing != command.source_sealing:
         raise Conflict("meta.source_changed", "the source of the copy changed meanwhile")
     if command.bucket != command.source_bucket:

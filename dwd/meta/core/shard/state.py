@@ -136,10 +136,10 @@ class Shard:
             self._classes_kept = classes.are_kept(self.tx)
         return self._classes_kept
 
-    def knows_depots(self) -> bool:
+    def has_remote_tiers(self) -> bool:
         """Whether the active version knows that storage classes may have remote tiers."""
         if self._depots_known is None:
-            self._depots_known = classes.know_depots(self.tx)
+            self._depots_known = classes.has_remote_tiers(self.tx)
         return self._depots_known
 
     def keeps_bundles(self) -> bool:

@@ -169,7 +169,7 @@ async def test_object_that_is_deleted_meanwhile_is_gone(node: Node) -> None:
     for owned in due:
         effective = carrying._effective(owned)
         assert effective is not None
-        assert await carrying._store_anew(SHARD, replace(owned), *effective) == (owned.key == "kept")
+        assert await carrying._reencode(SHARD, replace(owned), *effective) == (owned.key == "kept")
     await finish(carrying)
     assert node.bench.profiles() == {("rs-2-2", "")}
     await node.bench.whole()

@@ -61,7 +61,7 @@ def checked(channel: Channel, secrets: Secrets, *, eu: bool = False) -> Channel:
     pattern, wanted = _KEYS.get(channel.kind, ("", f"{channel.kind.value} takes no key: its URL is the secret"))
     if re.fullmatch(pattern, secrets.key) is None:
         raise _bad(wanted, "--secret-file FILE gives the key or password, and - stands for standard input")
-    _check_genie(channel)
+    _check_opsgenie(channel)
     _check_mail(channel, secrets)
     endpoint, networks = _endpoint(channel, secrets, eu=eu), _networks(channel.networks)
     if endpoint.startswith(("http://", "smtp+plain://")) and not networks:
@@ -84,7 +84,7 @@ def _endpoint(channel: Channel, secrets: Secrets, *, eu: bool) -> str:
     if kind is Kind.EMAIL:
         return _mail_endpoint(channel.endpoint)
     if kind is Kind.OPSGENIE and channel.endpoint:
-        return _genie_endpoint(channel.endpoint, secrets)
+        return _opsgenie_endpoint(channel.endpoint, secrets)
     return _origin(channel.endpoint or _VENDORS[kind][eu], _WEB, example=_VENDORS[kind][0], path=False)
 
 
@@ -98,7 +98,7 @@ def _mail_endpoint(url: str) -> str:
     return f"{origin}/{name}" if name else origin
 
 
-def _genie_endpoint(url: str, secrets: Secrets) -> str:
+def _opsgenie_endpoint(url: str, secrets: Secrets) -> str:
     """Keeps the path below which the API lies. The whole address of its alerts is accepted too."""
     origin = _origin(url, _WEB, example=opsgenie.ENDPOINT_JSM, path=True)
     path = urlsplit(url).path.rstrip("/").removesuffix("/v2/alerts")
@@ -130,7 +130,7 @@ def _networks(texts: tuple[str, ...]) -> tuple[str, ...]:
         raise _bad("that is not a network", "write it like 10.1.0.0/16, or give one address") from None
 
 
-def _check_genie(channel: Channel) -> None:
+def _check_opsgenie(channel: Channel) -> None:
     genie = channel.genie
     if channel.kind is not Kind.OPSGENIE and genie != OpsGenieOptions():
         raise _bad("only OpsGenie has teams, schedules, tags, priorities and a heartbeat", "leave them out")

@@ -85,10 +85,10 @@ class Signal:
         return ConditionResult(
             instances=tuple(instances),
             clear=frozenset(() if partial else clear),
-            doubts=(*self._doubts(readings), *doubts),
+            doubts=(*self._missing_data(readings), *doubts),
         )
 
-    def _doubts(self, readings: Readings) -> Iterator[MissingData]:
+    def _missing_data(self, readings: Readings) -> Iterator[MissingData]:
         if self.of_leader:
             if readings.leader_unready:
                 yield MissingData(reason="the leader of control has not reported all yet")

@@ -119,7 +119,7 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
     delivery = draft.deliveries.get(tried.number)
     if delivery is None:
         if not isinstance(outcome, Refused):
-            _mend_late_trigger(draft, tried, message)
+            _resolve_late_trigger(draft, tried, message)
         return
     attempts = delivery.attempts + 1
     match outcome:
@@ -205,7 +205,7 @@ def _rank(delivery: Delivery) -> tuple[int, ...]:
     return delivery.dead, -delivery.severity, delivery.attempts, delivery.number
 
 
-def _mend_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:
+def _resolve_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:
     """A deposed leader may deliver a trigger after its successor delivered the resolution. So that is sent again."""
     is_open = any(incident.dedup_key == tried.dedup_key for incident in draft.incidents.values())
     waiting = any(one.stream == tried.stream and not one.dead for one in draft.deliveries.values())

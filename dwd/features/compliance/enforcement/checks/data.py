@@ -54,7 +54,7 @@ class DataChecks:
         async for row in buckets_of(self.view, scope):
             if job := outward.get(row.name):
                 return violation(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
-            for finding in self._open_doors(row.name):
+            for finding in self._public_access(row.name):
                 return finding
             unknown = unknown or self._other_regions(row.name)
         return unknown
@@ -82,7 +82,7 @@ class DataChecks:
             return proof
         return answer.require("s3.bad_digest", "an upload without a checksum, or with a wrong one,")
 
-    def _open_doors(self, bucket: str) -> Iterator[CheckFinding]:
+    def _public_access(self, bucket: str) -> Iterator[CheckFinding]:
         documents = self.view.documents(bucket)
         if stored_block(documents) != ALL_BLOCKED:
             yield violation(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")

@@ -34,7 +34,7 @@ def absorb(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
         _share(tx, bucket, [side for side, held in zip(_SIDES, (left, right), strict=True) if held.meets(bucket)])
     for bucket, leaf, digest, versions in list(tx.rows("SELECT * FROM other.leaves")):
         entries.add_to_leaf(tx, bucket, leaf, int.from_bytes(digest), versions)
-    _charter(tx, right)
+    _merge_bucket_configs(tx, right)
     _cursors(tx, at)
 
 
@@ -72,7 +72,7 @@ def _feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
     tx.run("INSERT OR REPLACE INTO main.feeds VALUES (?, ?, ?, ?, ?)", (bucket, region, *row))
 
 
-def _charter(tx: Tx, right: Bounds) -> None:
+def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
     """Takes the strong-bucket configs of the later revision, and their marks from each bucket's first shard."""
     revisions = _rows(tx, "revision FROM {}.write_gate")
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
