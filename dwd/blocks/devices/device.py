@@ -40,7 +40,7 @@ from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, Device
 from dwd.blocks.devices.device_index import VolumeOpener
 from dwd.blocks.devices.fence import Fence
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
-from dwd.blocks.devices.held import held_in
+from dwd.blocks.devices.held_fragments import held_in
 from dwd.blocks.devices.marker import Lock, Marker, read_marker
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
 from dwd.blocks.devices.volumes.fragment import FragmentKey

@@ -30,7 +30,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged, Place
-from dwd.blocks.devices.volumes.verified import check
+from dwd.blocks.devices.volumes.verified_read import check
 from dwd.blocks.devices.volumes.volumes import Volumes
 
 STATE = "scrub.json"

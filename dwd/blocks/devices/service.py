@@ -15,7 +15,7 @@ from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceStats
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.blocks.devices.held import verified
+from dwd.blocks.devices.held_fragments import verified
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.devices.purges import Purges
 from dwd.blocks.devices.volumes.fragment import FragmentKey

@@ -32,7 +32,7 @@ from dwd.meta.core.control.slo_counters import table as tallies
 from dwd.meta.core.migrations import commands as migration_commands
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.meta.core.migrations.migration import Migration
-from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
+from dwd.meta.core.shard import classes, completed_uploads, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.changelog import schema as history
 from dwd.meta.core.shard.replication import schema as shared_shard
@@ -55,7 +55,7 @@ def _documents_and_versions(tx: Tx) -> None:
     """Version 5 gives control documents of buckets, and shards versions of objects."""
     documents.upgrade(tx)
     versions.upgrade(tx)
-    completed.upgrade(tx)
+    completed_uploads.upgrade(tx)
 
 
 def _tokens_and_answers(tx: Tx) -> None:

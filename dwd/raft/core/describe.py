@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.base.ids import LogIndex
 from dwd.raft.core import relay
 from dwd.raft.core.configure import is_caught_up
-from dwd.raft.core.held import held_index
+from dwd.raft.core.held_index import held_index
 from dwd.raft.core.state import State
 from dwd.raft.core.status import NodeStatus, PeerStatus, ProgressState
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Role

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core import lease, relay, thrift
 from dwd.raft.core.effects import Fetch
-from dwd.raft.core.held import held_index
+from dwd.raft.core.held_index import held_index
 from dwd.raft.core.log_view import bounded
 from dwd.raft.core.messages import Append, Heartbeat
 from dwd.raft.core.progress import Progress

@@ -8,7 +8,7 @@ whichever two they are.
 **What it keeps.** An entry may be committed by one data voter and witnesses alone; then it is the witness's log that
 saves it when that data voter dies. So a witness forgets an entry only when more data voters hold it than the group may
 lose (all of them, if there are not so many): with two data voters and a witness, once the second one has it. The leader
-says so in its heartbeats (`Heartbeat.held`, `held.py`).
+says so in its heartbeats (`Heartbeat.held`, `held_index.py`).
 
 A snapshot of a witness is its position and nothing else, so it takes an offer without fetching anything, and it can
 offer one to nobody but another witness.

@@ -28,7 +28,7 @@ from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
-from dwd.raft.snapshots.incoming import IncomingFile
+from dwd.raft.snapshots.incoming_file import IncomingFile
 from dwd.raft.snapshots.pages import PAGE_BYTES, RANGE_BYTES, Extent
 from dwd.raft.status import SnapshotProgress
 from dwd.raft.telemetry import SNAPSHOT_BYTES

@@ -26,7 +26,7 @@ from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, recover
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
-from dwd.blocks.devices.volumes.verified import check, read_range
+from dwd.blocks.devices.volumes.verified_read import check, read_range
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position

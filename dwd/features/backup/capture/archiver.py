@@ -15,7 +15,6 @@ from dwd.base.errors import Conflict, DwError, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS, MIB
-from dwd.features.backup.capture.blocked import is_blocked, start_prune
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.pace import Pace
@@ -38,6 +37,7 @@ from dwd.features.backup.capture.policy_cursors import (
     update_cursor,
 )
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
+from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named

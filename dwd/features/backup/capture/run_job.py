@@ -19,7 +19,6 @@ from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.replication import Consistency
 from dwd.base.units import first_few, format_bytes
-from dwd.features.backup.capture.blocked import is_blocked, start_prune
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost, hold_name
 from dwd.features.backup.capture.pace import Pace
@@ -39,6 +38,7 @@ from dwd.features.backup.capture.policy_cursors import (
     shards_of,
     source_of,
 )
+from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Run, runs, written

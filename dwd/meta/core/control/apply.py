@@ -32,8 +32,7 @@ from dwd.meta.core.control.commands import (
     QuotaCommand,
     RemoteCommand,
 )
-from dwd.meta.core.control.events import implied as events
-from dwd.meta.core.control.events import table
+from dwd.meta.core.control.events import implied_events, table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.protections import local as protections
 from dwd.meta.core.control.records import table as records
@@ -69,7 +68,7 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
     implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
-    happening, before = events.implied_by(control.tx, command, at), control.tx.changes()
+    happening, before = implied_events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)
     if control.tx.changes() != before:
         _ = table.write(control, happening, at, fence)

@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.shard import (
     archive,
     commands,
-    completed,
+    completed_uploads,
     cursors,
     fences,
     holdings,
@@ -121,7 +121,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case commands.GetCursor():
             return cursors.cursor(reader, query)
         case queries.FindCompleted():
-            return completed.find(reader, query)
+            return completed_uploads.find(reader, query)
         case queries.GetUpload():
             return read_uploads.get_upload(reader, query)
         case queries.GetPart():

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import Versioning
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import completed, drain, objects, versions
+from dwd.meta.core.shard import completed_uploads, drain, objects, versions
 from dwd.meta.core.shard.commands import EXPIRED_MAX, ExpireAbandoned, Expired, ExpireVersions, TrimTombstones
 from dwd.meta.core.shard.drain import DRAIN_LIMIT_MAX
 from dwd.meta.core.shard.state import Shard
@@ -82,7 +82,7 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
     for bucket, key, upload in uploads:
         drain.give_up_upload(shard, bucket, key, upload)
     count = len(lists) + len(uploads)
-    count += completed.forget(shard, command.uploads_before, command.limit - count)
+    count += completed_uploads.forget(shard, command.uploads_before, command.limit - count)
     return Receipt(index=at.index, stamp=at.stamp, count=count, more=count == command.limit)
 
 

@@ -12,7 +12,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import (
     blocks,
     classes,
-    completed,
+    completed_uploads,
     drain,
     extents,
     lists,
@@ -204,7 +204,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
         sealing=upload.sealing,
     )
     name = put.keep(shard, command, new, old, at)
-    completed.remember(
+    completed_uploads.remember(
         shard,
         CompletedRow(
             upload=command.upload,
@@ -223,7 +223,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
 def _answer_again(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
     """To a client that did not get its answer, or did not believe it."""
     query = FindCompleted(bucket=command.bucket, key=command.key, upload=command.upload)
-    receipt = completed.answer_again(shard, query, command.etag, at)
+    receipt = completed_uploads.answer_again(shard, query, command.etag, at)
     if receipt is not None:
         return receipt
     if old is not None and old.etag == command.etag and old.part_count == len(command.parts):

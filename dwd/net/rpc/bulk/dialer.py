@@ -14,7 +14,7 @@ import structlog
 from dwd.base import backoff
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
-from dwd.net.rpc.bulk.checksummed import Checksummed
+from dwd.net.rpc.bulk.checksums import Checksummed
 from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened

@@ -17,7 +17,7 @@ import structlog
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.net.rpc.bulk.checksummed import Checksummed
+from dwd.net.rpc.bulk.checksums import Checksummed
 from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_BYTES, TICKET_SECONDS, Tickets
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier

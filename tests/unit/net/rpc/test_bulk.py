@@ -13,7 +13,7 @@ import uvloop
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.net.rpc.bulk import listener
-from dwd.net.rpc.bulk.checksummed import Checksummed
+from dwd.net.rpc.bulk.checksums import Checksummed
 from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.bulk.tickets import OFFER, BulkMode
 from dwd.net.rpc.channels import ChannelKind
