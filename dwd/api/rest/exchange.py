@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import base64
+import binascii
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, TypeVar
 
-from dwd.api.rest.core.digests import content_sha256
 from dwd.api.rest.core.operations import JSON, Operation
 from dwd.api.rest.core.problems import encode
 from dwd.api.rest.options import RestOptions
@@ -34,6 +36,7 @@ from dwd.runtime.turns import in_turns
 if TYPE_CHECKING:
     from dwd.api.rest.core.models import RequestBody
 
+
 IDEMPOTENCY_CHARACTERS_MAX = 255
 IDEMPOTENCY_KEY = declare(
     TextField(
@@ -49,6 +52,7 @@ JSON_VALUES_MAX = 4_000
 BodyT = TypeVar("BodyT", bound="RequestBody")
 _OF_BODY = ("content-length", "transfer-encoding", "content-md5")
 """Headers that say something of the body."""
+_SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")
 
 
 @frozen
@@ -190,3 +194,22 @@ class Endpoint:
 
 def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Mapping[str, str] | None = None) -> Reply:
     return Reply(status=status, headers={"Content-Type": JSON, **(headers or {})}, body=encode(document))
+
+
+def content_sha256(text: str | None) -> str:
+    """Reads `Content-Digest: sha-256=:BASE64:` (RFC 9530). The SHA-256 in hex that the body must have; empty where
+    nothing is said. Raises InvalidArgument rest.invalid_digest for a header without one: a digest that nobody checks
+    would be worse than none.
+    """
+    if text is None:
+        return ""
+    match = _SHA256.search(text)
+    try:
+        digest = base64.b64decode(match[1], validate=True) if match else b""
+    except binascii.Error:
+        digest = b""
+    if len(digest) != 32:
+        raise InvalidArgument(
+            "rest.invalid_digest", "Content-Digest holds no sha-256", hint="write it as sha-256=:BASE64:"
+        )
+    return digest.hex()

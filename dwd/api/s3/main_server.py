@@ -1,4 +1,4 @@
-"""What an S3 server in a worker process leaves to the server in its daemon."""
+"""What an S3 server leaves to other servers: to the one in its daemon, and to those of other regions."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.regions import Region
 from dwd.net.middleware.request import Request
 
 
@@ -29,4 +30,16 @@ class MainServer(Protocol):
 
     async def keep_rate(self, caller: str) -> None:
         """Calls `S3Server.keep_rate` there."""
+        ...
+
+
+class OtherRegions(Protocol):
+    """A multipart upload goes on through any region, and is carried out by the one in which it began."""
+
+    def home_of(self, head: RequestHead) -> Region | None:
+        """Returns the other region that has to carry the request out, if any."""
+        ...
+
+    async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
+        """Calls `S3Server.carry_out` there. Raises Unavailable, OutcomeUnknown, and as `BodySource.read` does."""
         ...

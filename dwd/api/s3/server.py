@@ -31,11 +31,10 @@ from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import preflight, with_cors
 from dwd.api.s3.errors import error_document, error_headers, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply
-from dwd.api.s3.main_server import MainServer
+from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import request_of, run_request
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
-from dwd.api.s3.other_regions import OtherRegions
 from dwd.api.s3.overload import OverloadQueue
 from dwd.api.s3.redirects import redirection
 from dwd.api.s3.reply_writer import send

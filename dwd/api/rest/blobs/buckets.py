@@ -1,10 +1,21 @@
-"""What an application is told of a bucket."""
+"""Lists, creates and deletes the buckets of an application."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Annotated
 
-from dwd.api.rest.core.models import Document
+from pydantic import Field
+
+from dwd.api.rest.blobs.metadata import BUCKET, LIST_PATH
+from dwd.api.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Exchange, json_reply
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import AlreadyExists
+from dwd.base.limits import LIST_PAGE_MAX
+from dwd.objects.access.token_scopes import Need, reaches, roles_for
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.values import BucketInfo
 
@@ -17,6 +28,95 @@ class BlobBucket(Document):
     name: str
     created: str
     """RFC 3339, UTC."""
+
+
+class BucketQuery(Query):
+    after: Annotated[str, Field(max_length=255, examples=["photos"])] = ""
+    """Only buckets whose names come behind this one: the `next` of the page before."""
+    limit: Annotated[int, Field(ge=1, le=LIST_PAGE_MAX), DIGITS] = LIST_PAGE_MAX
+    """How many at most."""
+
+
+class BucketPage(Document):
+    buckets: list[BlobBucket]
+    next: str | None
+    """The `after` of the next page; null: this is the last."""
+
+
+LIST = Operation(
+    name="list_blob_buckets",
+    method="GET",
+    path=Template("/api/v1/blobs"),
+    tag=BLOBS,
+    summary="List the buckets that the caller may use",
+    parameters=query_parameters(BucketQuery),
+    answers={200: Answer("A page, by name.", json_content(BucketPage, {"buckets": [EXAMPLE], "next": None}))},
+    roles=roles_for(Need.LOOK),
+    schemas=schemas_of(BucketPage),
+)
+CREATE = Operation(
+    name="create_blob_bucket",
+    method="PUT",
+    path=Template(LIST_PATH),
+    tag=BLOBS,
+    summary="Make a bucket",
+    description="It belongs to the user as whom the token acts, and stores as the cluster does by default. Operators,"
+    " who act as no user, say more with `POST /api/v1/buckets`.",
+    parameters=(BUCKET,),
+    answers={
+        200: Answer("It was there already.", json_content(BlobBucket, EXAMPLE)),
+        201: Answer("It is new.", json_content(BlobBucket, EXAMPLE)),
+    },
+    roles=("writer",),
+    schemas=schemas_of(BlobBucket),
+)
+DELETE = Operation(
+    name="delete_blob_bucket",
+    method="DELETE",
+    path=Template(LIST_PATH),
+    tag=BLOBS,
+    summary="Delete an empty bucket",
+    parameters=(BUCKET,),
+    answers={204: Answer("It is gone.")},
+    roles=roles_for(Need.WRITE),
+)
+
+
+async def handle_list(exchange: Exchange) -> Reply:
+    """GET /api/v1/blobs: the buckets that the caller may use."""
+    query = BucketQuery.read(exchange.head.pairs)
+    found = [
+        info
+        for info in await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
+        if info.name > query.after and reaches(exchange.bearer.scopes, info.name)
+    ]
+    page = found[: query.limit]
+    document = BucketPage(
+        buckets=[bucket_of(info) for info in page], next=page[-1].name if len(found) > len(page) else None
+    )
+    return json_reply(document.model_dump())
+
+
+async def handle_create(exchange: Exchange) -> Reply:
+    """PUT /api/v1/blobs/{bucket}: make a bucket; again changes nothing."""
+    name = exchange.head.bucket
+    exchange.require(Need.WRITE, name)
+    exchange.require_user()
+    try:
+        info = await exchange.objects.create_bucket(exchange.caller, name, deadline=exchange.deadline())
+    except AlreadyExists as error:
+        if error.code != "objects.bucket_owned_by_you":
+            raise
+        info = await exchange.objects.bucket(exchange.caller, name, deadline=exchange.deadline())
+        return json_reply(bucket_of(info).model_dump())
+    return json_reply(bucket_of(info).model_dump(), status=201)
+
+
+async def handle_delete(exchange: Exchange) -> Reply:
+    """DELETE /api/v1/blobs/{bucket}: delete a bucket that is empty."""
+    exchange.require(Need.WRITE, exchange.head.bucket)
+    await exchange.objects.delete_bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return Reply(status=204)
 
 
 def bucket_of(info: BucketInfo) -> BlobBucket:

@@ -1,4 +1,4 @@
-"""GET /api/v1/blobs/{bucket}/{key}: the bytes, or a range of them."""
+"""GET and HEAD /api/v1/blobs/{bucket}/{key}: the bytes, a range of them, or only the headers."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, VERSIO
 from dwd.api.rest.core.operations import BLOBS, BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
-from dwd.api.s3.core.conditions import read_conditions
+from dwd.api.s3.core.conditions import ReadResult, read_conditions
 from dwd.api.s3.core.ranges import parse_range
 from dwd.api.s3.exchange import Reply
-from dwd.api.s3.object_read import Selection, apply_if_range, content_reply, open_object
+from dwd.api.s3.object_read import Selection, apply_if_range, content_reply, not_modified, open_object
 from dwd.objects.access.token_scopes import Need, roles_for
 
 HEADERS = {
@@ -54,6 +54,19 @@ OPERATION = Operation(
     },
     roles=roles_for(Need.READ),
 )
+HEAD = Operation(
+    name="head_blob",
+    method="HEAD",
+    path=Template(BLOB_PATH),
+    tag=BLOBS,
+    summary="Look at a blob without its bytes",
+    parameters=(BUCKET, KEY, VERSION, IF_MATCH, UNLESS_MATCH),
+    answers={
+        200: Answer("The blob is there.", headers={**HEADERS, "Content-Length": "Its size in bytes."}),
+        304: Answer("The blob is as the caller knows it."),
+    },
+    roles=roles_for(Need.LOOK),
+)
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -73,3 +86,15 @@ async def handle(exchange: Exchange) -> Reply:
         return await content_reply(reader, 200, headers)
     headers["Content-Range"] = f"bytes {span.start}-{span.end - 1}/{reader.info.size}"
     return await content_reply(reader, 206, headers)
+
+
+async def handle_head(exchange: Exchange) -> Reply:
+    """HEAD /api/v1/blobs/{bucket}/{key}: what there is to say of a blob, without its bytes."""
+    head = exchange.head
+    exchange.require(Need.LOOK, head.bucket, head.key)
+    info = await exchange.objects.head(
+        exchange.caller, head.bucket, head.key, version=head.query.get("version", ""), deadline=exchange.deadline()
+    )
+    if read_conditions(head.headers).judge(info) is ReadResult.NOT_MODIFIED:
+        return not_modified(info)
+    return Reply(headers=blob_headers(info), length=info.size)

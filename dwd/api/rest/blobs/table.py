@@ -2,33 +2,20 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs import (
-    batch_delete,
-    batch_get,
-    bucket_create,
-    bucket_delete,
-    bucket_list,
-    delete,
-    get,
-    head,
-    page,
-    put,
-)
+from dwd.api.rest.blobs import batch_delete, batch_get, buckets, delete, get, page, put
 from dwd.api.rest.exchange import Endpoint
 from dwd.net.middleware.request import Effect
 
-ENDPOINTS = tuple(
-    Endpoint(operation=module.OPERATION, handle=module.handle, effect=effect)
-    for module, effect in (
-        (bucket_list, Effect.LOOK),
-        (bucket_create, Effect.POLICY),
-        (bucket_delete, Effect.POLICY),
-        (page, Effect.LIST),
-        (batch_get, Effect.LOOK),  # each blob of a batch is a request of its own
-        (batch_delete, Effect.LOOK),
-        (get, Effect.READ),
-        (head, Effect.READ),
-        (put, Effect.WRITE),
-        (delete, Effect.DELETE),
-    )
+ENDPOINTS = (
+    Endpoint(operation=buckets.LIST, handle=buckets.handle_list, effect=Effect.LOOK),
+    Endpoint(operation=buckets.CREATE, handle=buckets.handle_create, effect=Effect.POLICY),
+    Endpoint(operation=buckets.DELETE, handle=buckets.handle_delete, effect=Effect.POLICY),
+    Endpoint(operation=page.OPERATION, handle=page.handle, effect=Effect.LIST),
+    # Each blob of a batch is a request of its own.
+    Endpoint(operation=batch_get.OPERATION, handle=batch_get.handle, effect=Effect.LOOK),
+    Endpoint(operation=batch_delete.OPERATION, handle=batch_delete.handle, effect=Effect.LOOK),
+    Endpoint(operation=get.OPERATION, handle=get.handle, effect=Effect.READ),
+    Endpoint(operation=get.HEAD, handle=get.handle_head, effect=Effect.READ),
+    Endpoint(operation=put.OPERATION, handle=put.handle, effect=Effect.WRITE),
+    Endpoint(operation=delete.OPERATION, handle=delete.handle, effect=Effect.DELETE),
 )

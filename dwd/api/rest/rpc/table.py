@@ -5,6 +5,7 @@ The servicers are those that gRPC serves, and `dwd.api.plugins.access` says who 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
@@ -25,18 +26,20 @@ from dwd.api.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content
 from dwd.api.rest.core.problems import encode, problem_of
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler
-from dwd.api.rest.rpc.answers import encoded
 from dwd.api.rest.rpc.examples import EXAMPLES
 from dwd.api.rest.rpc.requests import BODY_BYTES_MAX, read_body, read_path, read_query
 from dwd.api.rest.rpc.schemas import comment, field_schema, reference, schemas
 from dwd.api.s3.exchange import Reply
+from dwd.base.documents import as_document, field_value
 from dwd.base.errors import DwError
+from dwd.base.work import Work
 from dwd.net.middleware.current import serving
 from dwd.net.rpc.guard import calling
 from dwd.runtime.files import Buffer
 from dwd.runtime.turns import in_turns
 
 _WORDS = re.compile(r"[A-Z][a-z]*")
+ITEMS_A_PIECE = 50
 
 
 def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
@@ -67,6 +70,23 @@ def admin_tags() -> dict[str, str]:
     """What each group of operations is about."""
     found = map(service_descriptor, sorted(SERVICES))
     return {service.name.lower(): comment(service.file.name) for service in found}
+
+
+def encoded(message: Message) -> Work[bytes]:
+    """As `dwd.base.documents` has it. Yields after some items of each list."""
+    fields = []
+    for field in message.DESCRIPTOR.fields:
+        if field.is_repeated and field.message_type is not None and not field.message_type.GetOptions().map_entry:
+            items = []
+            for number, item in enumerate(getattr(message, field.name), 1):
+                items.append(_json(as_document(item)))
+                if not number % ITEMS_A_PIECE:
+                    yield
+            value = f"[{','.join(items)}]"
+        else:
+            value = _json(field_value(message, field))
+        fields.append(f"{_json(field.name)}:{value}")
+    return f"{{{','.join(fields)}}}".encode()
 
 
 def _rule(method: MethodDescriptor) -> Any:
@@ -170,3 +190,7 @@ async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> 
                     raise
                 problem = problem_of(error, exchange.request_id, for_operator=True)
                 yield encode({"error": problem}) + b"\n"
+
+
+def _json(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"))

@@ -10,8 +10,11 @@ from __future__ import annotations
 from enum import Enum
 
 from dwd.api.s3.core.head import RequestHead
-from dwd.api.s3.core.misspellings import misspelt_subresource
 from dwd.base.errors import InvalidArgument
+
+NAME_CHARACTERS_MAX = 64
+_WITH_VALUE = {"PUT": ("partnumber",), "DELETE": ("uploadid", "versionid")}
+_WITHOUT_VALUE = ("acl", "annotation", "encryption", "legalhold", "renameobject", "retention", "tagging", "tags")
 
 
 class Operation(Enum):
@@ -264,6 +267,30 @@ def sub_resource(head: RequestHead) -> str:
     if not found and head.method in {"PUT", "DELETE"}:
         return misspelt_subresource(head)
     return found
+
+
+def _variants(word: str) -> set[str]:
+    """Returns the word, whole and without each of its letters. Words that differ by one typo share a variant."""
+    return {word, *(word[:at] + word[at + 1 :] for at in range(len(word)))}
+
+
+_VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _variants(word))
+
+
+def misspelt_subresource(head: RequestHead) -> str:
+    """Keeps `DELETE /b/k?taging` from deleting the object. Returns the first such parameter of a PUT or DELETE that
+    names no known sub-resource; empty for none.  For a bucket, any word without a value counts, because AWS keeps
+    adding settings of buckets.
+    """
+    for name, value in head.query.items():
+        if name == "versionId" or len(name) > NAME_CHARACTERS_MAX or name.startswith(("x-", "X-")):
+            continue
+        word = name.lower().replace("-", "").replace("_", "").strip()
+        if word in _WITH_VALUE[head.method]:
+            return name
+        if not value and word.isalpha() and (not head.key or _VARIANTS & _variants(word)):
+            return name
+    return ""
 
 
 def _is_extension(head: RequestHead, name: str) -> bool:

@@ -8,19 +8,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from dwd.api.s3.body import BodySource, body_timeout
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.digest_headers import checksum_headers, read_digests
 from dwd.api.s3.core.documents import etag_element
 from dwd.api.s3.core.encryption import encryption_headers, wanted_encryption
-from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, boundary_of
+from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_of
 from dwd.api.s3.core.locations import redirect_url
 from dwd.api.s3.core.object_headers import check_offered
 from dwd.api.s3.core.payload import Framing, PayloadPlan, plan_payload
-from dwd.api.s3.core.post_policy import check_policy
+from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
 from dwd.api.s3.core.versions import written_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.form_body import FormFile
 from dwd.api.s3.operations.write_headers import upload_headers
 from dwd.base.errors import InvalidArgument
 from dwd.objects.authorisation import EXPECTED_OWNER
@@ -43,6 +43,60 @@ _HEADERS = (
 _OF_SENDER = ("referer", "user-agent", EXPECTED_OWNER)
 """Headers of the request itself that count, whatever the form says."""
 _STATUSES = {"200": 200, "201": 201}
+
+
+class FormFile:
+    """A BodySource, once `read_form` has returned."""
+
+    ready = False
+
+    def __init__(self, source: BodySource, boundary: bytes) -> None:
+        """`source` brings the whole form."""
+        self._source = source
+        self._reader = FormReader(boundary)
+        self._first = b""
+        self._taken = 0
+        self.allowed: SizeRange | None = None
+        """What `read` holds the file to."""
+
+    async def read_form(self, seconds: float) -> Form:
+        """Everything before the file, which must come in so many seconds. Raises InvalidArgument."""
+        async with body_timeout(seconds):
+            while self._reader.form is None:
+                data = await self._source.read()
+                if not data:
+                    raise self._reader.missing_file()
+                self._first = self._reader.feed(data)
+        return self._reader.form
+
+    async def read(self) -> bytes:
+        """See BodySource. Raises InvalidArgument also where the file is shorter or longer than allowed."""
+        piece, self._first = self._first, b""
+        while not piece and not self._reader.ended:
+            data = await self._source.read()
+            if not data:
+                raise InvalidArgument("s3.incomplete_body", "The form ended before its closing boundary.")
+            piece = self._reader.feed(data)
+        self._taken += len(piece)
+        if self.allowed is not None and self._taken > self.allowed.most:
+            raise InvalidArgument(
+                "s3.entity_too_large",
+                "Your proposed upload exceeds the maximum allowed size",
+                max_size_allowed=self.allowed.most,
+            )
+        if not piece:
+            await self._end(self.allowed)
+        return piece
+
+    async def _end(self, allowed: SizeRange | None) -> None:
+        if allowed is not None and self._taken < allowed.least:
+            raise InvalidArgument(
+                "objects.part_too_small",
+                "Your proposed upload is smaller than the minimum allowed size",
+                min_size_allowed=allowed.least,
+            )
+        while await self._source.read():  # what follows the file, so that the connection can be used again
+            continue
 
 
 async def handle(exchange: Exchange) -> Reply:

@@ -7,8 +7,7 @@ from dwd.api.s3.core.bucket_access import ownership_of_headers
 from dwd.api.s3.core.bucket_list import buckets_document, read_buckets_query
 from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, encode_tags, tags_of
 from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply, xml_reply
-from dwd.api.s3.operations.bucket_tagging import DOCUMENT_BYTES_MAX
-from dwd.api.s3.operations.bucket_tagging import KIND as TAGGING
+from dwd.api.s3.operations.bucket_documents import TAGGING, TAGGING_BYTES_MAX
 from dwd.base.errors import AlreadyExists, InvalidArgument
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
@@ -50,7 +49,7 @@ async def handle_put(exchange: Exchange) -> Reply:
     bucket = exchange.head.bucket
     if exchange.head.headers.get(_NAMESPACE, "global") != "global":
         raise InvalidArgument("s3.not_implemented", "Only the global namespace is offered.", header=_NAMESPACE)
-    location, tags = await exchange.document(_read_configuration, DOCUMENT_BYTES_MAX)
+    location, tags = await exchange.document(_read_configuration, TAGGING_BYTES_MAX)
     if location and location != exchange.options.region:
         raise InvalidArgument(
             "s3.illegal_location",

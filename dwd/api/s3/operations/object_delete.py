@@ -1,10 +1,22 @@
-"""DELETE /bucket/key: DeleteObject; succeeds whether or not there was one. Source: AWS DeleteObject."""
+"""Deletes one object or many: DeleteObject and DeleteObjects."""
 
 from __future__ import annotations
 
+from dwd.api.s3.core.access_lines import Touched
+from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
 from dwd.api.s3.core.conditions import delete_condition, write_precondition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
-from dwd.api.s3.exchange import Exchange, Reply
+from dwd.api.s3.errors import s3_error
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.redirects import redirection
+from dwd.base.errors import DwError
+from dwd.net.middleware.request import Effect
+from dwd.objects.core.names import KEY
+from dwd.objects.values import Deletion, Precondition
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.turns import in_turns
+
+AT_ONCE = 32
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -39,3 +51,67 @@ async def handle(exchange: Exchange) -> Reply:
             deadline=exchange.deadline(),
         )
     return Reply(status=204, headers=deletion_headers(deletion.version, marker=deletion.marker))
+
+
+async def handle_batch(exchange: Exchange) -> Reply:
+    """POST /bucket?delete: DeleteObjects. Source: AWS DeleteObjects.
+
+    Keys are deleted a few at a time: each is a command of its own in the log, and they share its batches.
+    """
+    batch = await exchange.document(read_batch, DOCUMENT_BYTES_MAX)
+    # Whether the caller may delete is asked for each key.
+    await exchange.objects.bucket(exchange.caller, exchange.head.bucket, action=None, deadline=exchange.deadline())
+    outcomes: list[Outcome | None] = [None] * len(batch.items)
+
+    async def delete(index: int) -> None:
+        outcomes[index] = await _delete_one(exchange, batch.items[index])
+
+    await for_each_concurrent(range(len(outcomes)), delete, at_once=min(AT_ONCE, len(outcomes)))
+    done, bucket = [one for one in outcomes if one is not None], exchange.head.bucket
+    touched = [
+        Touched(operation="BATCH.DELETE.OBJECT", bucket=bucket, key=one.key, version=one.version, error=one.code)
+        for one in done
+    ]
+    return xml_reply(await in_turns(batch_document(done, quiet=batch.quiet)), touched=touched)
+
+
+async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
+    try:
+        KEY.check(item.key)
+        async with exchange.part(Effect.DELETE, exchange.head.bucket, item.key, item.version):
+            deletion = await _delete(exchange, item)
+    except DwError as error:
+        if redirection(exchange, error) is not None:
+            raise
+        answer = s3_error(error)
+        return Outcome(key=item.key, version=item.version, code=answer.code, message=answer.message or error.message)
+    return Outcome(key=item.key, version=item.version, marker=deletion.version if deletion.marker else "")
+
+
+async def _delete(exchange: Exchange, item: DeleteItem) -> Deletion:
+    if item.seen is not None:
+        return await exchange.objects.delete_seen(
+            exchange.caller,
+            exchange.head.bucket,
+            item.key,
+            item.seen,
+            version=item.version,
+            bypass=bypasses_governance(exchange.head.headers),
+            deadline=exchange.deadline(),
+        )
+    if item.version:
+        return await exchange.objects.delete_version(
+            exchange.caller,
+            exchange.head.bucket,
+            item.key,
+            item.version,
+            bypass=bypasses_governance(exchange.head.headers),
+            deadline=exchange.deadline(),
+        )
+    return await exchange.objects.delete(
+        exchange.caller,
+        exchange.head.bucket,
+        item.key,
+        precondition=Precondition(if_match=(item.etag,) if item.etag else ()),
+        deadline=exchange.deadline(),
+    )

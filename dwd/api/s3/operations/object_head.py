@@ -1,13 +1,18 @@
-"""HEAD /bucket/key: HeadObject. Source: AWS HeadObject."""
+"""Reads of an object without its bytes: HeadObject and GetObjectAttributes."""
 
 from __future__ import annotations
 
+from dwd.api.s3.core.attributes import attributes_document, read_attributes_query
 from dwd.api.s3.core.conditions import ReadResult, read_conditions
+from dwd.api.s3.core.encryption import customer_key, reject_sse_headers
 from dwd.api.s3.core.object_headers import response_overrides
-from dwd.api.s3.exchange import Exchange, Reply
+from dwd.api.s3.core.versions import version_headers
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.object_read import apply_if_range, not_modified, open_object
 from dwd.api.s3.operations.read_headers import read_selection, reply_headers
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3protocol.dates import http_date
+from dwd.runtime.turns import in_turns
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -35,3 +40,25 @@ async def handle(exchange: Exchange) -> Reply:
     headers.update(response_overrides(head.query))
     status = 206 if "Content-Range" in headers else 200
     return Reply(status=status, headers=headers, length=span.end - span.start, object_bytes=info.size)
+
+
+async def handle_attributes(exchange: Exchange) -> Reply:
+    """GET /bucket/key?attributes: GetObjectAttributes. Source: AWS GetObjectAttributes."""
+    head = exchange.head
+    query = read_attributes_query(head.headers)
+    reject_sse_headers(head.headers)
+    found = await exchange.objects.attributes(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        customer_key=customer_key(head.headers, secure=exchange.secure),
+        version=head.query.get("versionId", ""),
+        after=query.after,
+        limit=query.limit,
+        deadline=exchange.deadline(),
+    )
+    modified = http_date(found.object.modified_unix_ms // 1_000)
+    return xml_reply(
+        await in_turns(attributes_document(query, found)),
+        {"Last-Modified": modified, **version_headers(found.object.version)},
+    )

@@ -34,7 +34,7 @@ CarryOut = Callable[[str, dict[str, str], BodySource, AccessRecord], Awaitable[R
 
 
 class Forwarding:
-    """Implements `dwd.api.s3.other_regions.OtherRegions`, and answers them. Make it before the links start."""
+    """Implements `dwd.api.s3.main_server.OtherRegions`, and answers them. Make it before the links start."""
 
     def __init__(self, links: GrpcLinks, federation: Callable[[], Federation | None]) -> None:
         self._links, self._federation = links, federation

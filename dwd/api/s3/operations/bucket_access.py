@@ -1,0 +1,92 @@
+"""A bucket's policy, its ownership controls and its public access block."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.bucket_access import (
+    DOCUMENT_BYTES_MAX,
+    ownership_document,
+    policy_status_document,
+    public_access_block_document,
+    read_ownership,
+    read_public_access_block,
+)
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.objects.access.document import require_size
+from dwd.objects.access.malformed import POLICY_BYTES_MAX
+
+
+async def handle_get_policy(exchange: Exchange) -> Reply:
+    """GET /bucket?policy: GetBucketPolicy, as it was given. Source: AWS GetBucketPolicy."""
+    document = await exchange.access.policy(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return Reply(headers={"Content-Type": "application/json"}, body=document)
+
+
+async def handle_policy_status(exchange: Exchange) -> Reply:
+    """GET /bucket?policyStatus: GetBucketPolicyStatus.
+
+    It tells whether the bucket is public by its policy or its access control list, also where there is no policy.
+    Source: AWS GetBucketPolicyStatus.
+    """
+    public = await exchange.access.is_open(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return xml_reply(policy_status_document(public=public))
+
+
+async def handle_put_policy(exchange: Exchange) -> Reply:
+    """PUT /bucket?policy: PutBucketPolicy. Source: AWS PutBucketPolicy."""
+    body = exchange.body()
+    require_size(body.length or 0)
+    document = await body.read_all(POLICY_BYTES_MAX)
+    await exchange.access.set_policy(
+        exchange.caller, exchange.head.bucket, bytes(document), deadline=exchange.deadline()
+    )
+    return Reply(status=204)
+
+
+async def handle_delete_policy(exchange: Exchange) -> Reply:
+    """DELETE /bucket?policy: DeleteBucketPolicy. Source: AWS DeleteBucketPolicy."""
+    await exchange.access.remove_policy(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return Reply(status=204)
+
+
+async def handle_get_ownership(exchange: Exchange) -> Reply:
+    """GET /bucket?ownershipControls: GetBucketOwnershipControls. Source: AWS GetBucketOwnershipControls."""
+    found = await exchange.access.ownership(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return xml_reply(ownership_document(found))
+
+
+async def handle_put_ownership(exchange: Exchange) -> Reply:
+    """PUT /bucket?ownershipControls: PutBucketOwnershipControls. Source: AWS PutBucketOwnershipControls."""
+    wanted = await exchange.document(read_ownership, DOCUMENT_BYTES_MAX)
+    await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, wanted, deadline=exchange.deadline())
+    return Reply()
+
+
+async def handle_delete_ownership(exchange: Exchange) -> Reply:
+    """DELETE /bucket?ownershipControls: DeleteBucketOwnershipControls. Source: AWS DeleteBucketOwnershipControls."""
+    await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, None, deadline=exchange.deadline())
+    return Reply(status=204)
+
+
+async def handle_get_block(exchange: Exchange) -> Reply:
+    """GET /bucket?publicAccessBlock: GetPublicAccessBlock. Source: AWS GetPublicAccessBlock."""
+    found = await exchange.access.public_access_block(
+        exchange.caller, exchange.head.bucket, deadline=exchange.deadline()
+    )
+    return xml_reply(public_access_block_document(found))
+
+
+async def handle_put_block(exchange: Exchange) -> Reply:
+    """PUT /bucket?publicAccessBlock: PutPublicAccessBlock. Source: AWS PutPublicAccessBlock."""
+    wanted = await exchange.document(read_public_access_block, DOCUMENT_BYTES_MAX)
+    await exchange.access.set_public_access_block(
+        exchange.caller, exchange.head.bucket, wanted, deadline=exchange.deadline()
+    )
+    return Reply()
+
+
+async def handle_delete_block(exchange: Exchange) -> Reply:
+    """DELETE /bucket?publicAccessBlock: DeletePublicAccessBlock. Source: AWS DeletePublicAccessBlock."""
+    await exchange.access.set_public_access_block(
+        exchange.caller, exchange.head.bucket, None, deadline=exchange.deadline()
+    )
+    return Reply(status=204)

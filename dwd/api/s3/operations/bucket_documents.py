@@ -1,0 +1,102 @@
+"""GET, PUT and DELETE of the documents that a bucket keeps: CORS rules, lifecycle rules, logging and tags."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from dwd.api.s3 import cross_origin
+from dwd.api.s3.core import access_lines, cors
+from dwd.api.s3.core.lifecycle import SMALL_OBJECTS, lifecycle_document, read_lifecycle, read_small_objects
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, read_tags, tags_document
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.base.errors import NotFound
+from dwd.base.units import KIB, MIB
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules, encode_rules
+from dwd.runtime.turns import in_turns
+
+CORS_BYTES_MAX = 64 * KIB
+LIFECYCLE_BYTES_MAX = 2 * MIB
+LOGGING_BYTES_MAX = 16 * KIB
+TAGGING = "tagging"
+TAGGING_BYTES_MAX = 256 * KIB
+
+
+async def handle_get_cors(exchange: Exchange) -> Reply:
+    """GET /bucket?cors: GetBucketCors."""
+    rules = cors.decode_rules(await exchange.kept_document(cross_origin.KIND))
+    if not rules:
+        raise NotFound("s3.no_cors", "The CORS configuration does not exist", bucket=exchange.head.bucket)
+    return xml_reply(cors.rules_document(rules))
+
+
+async def handle_put_cors(exchange: Exchange) -> Reply:
+    """PutBucketCors."""
+    rules = await exchange.document(cors.read_rules, CORS_BYTES_MAX)
+    await exchange.keep_document(cross_origin.KIND, cors.encode_rules(rules))
+    return Reply()
+
+
+async def handle_delete_cors(exchange: Exchange) -> Reply:
+    """DeleteBucketCors."""
+    await exchange.keep_document(cross_origin.KIND, b"")
+    return Reply(status=204)
+
+
+async def handle_get_lifecycle(exchange: Exchange) -> Reply:
+    """GET /bucket?lifecycle: GetBucketLifecycleConfiguration."""
+    kept = await exchange.kept_document(LIFECYCLE)
+    if not kept:
+        raise NotFound("s3.no_lifecycle", "The lifecycle configuration does not exist", bucket=exchange.head.bucket)
+    rules = decode_rules(kept)
+    small = rules.small_objects.value
+    return xml_reply(await in_turns(lifecycle_document(rules)), {SMALL_OBJECTS: small} if small else {})
+
+
+async def handle_put_lifecycle(exchange: Exchange) -> Reply:
+    small_objects = read_small_objects(exchange.head.headers.get(SMALL_OBJECTS))
+    rules = await exchange.document(read_lifecycle, LIFECYCLE_BYTES_MAX)
+    await exchange.keep_document(LIFECYCLE, encode_rules(Rules(rules=rules, small_objects=small_objects)))
+    return Reply(headers={SMALL_OBJECTS: small_objects.value} if small_objects.value else {})
+
+
+async def handle_delete_lifecycle(exchange: Exchange) -> Reply:
+    """Succeeds whether or not there were rules."""
+    await exchange.keep_document(LIFECYCLE, b"")
+    return Reply(status=204)
+
+
+async def handle_get_logging(exchange: Exchange) -> Reply:
+    """GetBucketLogging; empty where nothing is logged."""
+    return xml_reply(
+        access_lines.target_document(access_lines.decode_target(await exchange.kept_document(access_lines.KIND)))
+    )
+
+
+async def handle_put_logging(exchange: Exchange) -> Reply:
+    """PutBucketLogging. The caller must be allowed to see the bucket that the log goes to."""
+    target = await exchange.document(access_lines.read_target, LOGGING_BYTES_MAX)
+    if target is not None:
+        await exchange.objects.bucket(exchange.caller, target.bucket, deadline=exchange.deadline())
+    await exchange.keep_document(access_lines.KIND, access_lines.encode_target(target))
+    return Reply()
+
+
+async def handle_get_tagging(exchange: Exchange) -> Reply:
+    """GET /bucket?tagging: GetBucketTagging."""
+    kept = await exchange.kept_document(TAGGING)
+    if not kept:
+        raise NotFound("s3.no_tags", "The TagSet does not exist", bucket=exchange.head.bucket)
+    return xml_reply(tags_document(decode_tags(kept)))
+
+
+async def handle_put_tagging(exchange: Exchange) -> Reply:
+    """PutBucketTagging."""
+    tags = await exchange.document(partial(read_tags, tags_max=BUCKET_TAGS_MAX), TAGGING_BYTES_MAX)
+    await exchange.keep_document(TAGGING, encode_tags(tags))
+    return Reply(status=204)
+
+
+async def handle_delete_tagging(exchange: Exchange) -> Reply:
+    """DeleteBucketTagging."""
+    await exchange.keep_document(TAGGING, b"")
+    return Reply(status=204)

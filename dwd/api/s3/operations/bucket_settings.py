@@ -1,0 +1,133 @@
+"""A bucket's settings: versioning, default encryption, replication, and those that are the same for every bucket."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from dwd.api.s3.core.encryption import bucket_encryption_document, read_bucket_encryption
+from dwd.api.s3.core.replication import read_destinations, replication_document
+from dwd.api.s3.core.routing import BUCKET_SETTINGS
+from dwd.api.s3.core.versions import read_versioning, versioning_document
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.base.errors import InvariantViolation, NotFound
+from dwd.base.units import KIB
+from dwd.objects.access.actions import Action
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, NO_OPTIONS, decode_options
+from dwd.objects.encryption import EncryptionMode
+from dwd.objects.s3protocol.xml_write import NAMESPACE, document, escape
+
+DOCUMENT_BYTES_MAX = 16 * KIB
+REPLICATION_BYTES_MAX = 128 * KIB
+ACTIONS = {
+    "accelerate": Action.GET_ACCELERATE_CONFIGURATION,
+    "encryption": Action.GET_ENCRYPTION_CONFIGURATION,
+    "location": Action.GET_BUCKET_LOCATION,
+    "requestPayment": Action.GET_BUCKET_REQUEST_PAYMENT,
+    "versioning": Action.GET_BUCKET_VERSIONING,
+    "website": Action.GET_BUCKET_WEBSITE,
+}
+"""What a caller must be allowed to see a setting."""
+_DEFAULT_REGION = "us-east-1"
+
+_DOCUMENTS = {
+    "accelerate": document("AccelerateConfiguration"),
+    "requestPayment": document("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
+}
+_ABSENT = {
+    "website": ("s3.no_website", "The specified bucket does not have a website configuration"),
+}
+
+if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {
+    *_DOCUMENTS,
+    *_ABSENT,
+    "encryption",
+    "location",
+    "versioning",
+}:
+    raise InvariantViolation("every readable bucket setting has an answer")
+
+
+async def handle_get(exchange: Exchange) -> Reply:
+    """GET /bucket?setting: answers clients that probe a bucket, as AWS does where the setting was never made.
+
+    Source: AWS GetBucketLocation, GetBucketVersioning, GetBucketAcl and their like.
+    """
+    setting = next(name for name in exchange.head.query if name in BUCKET_SETTINGS)
+    info = await exchange.objects.bucket(
+        exchange.caller, exchange.head.bucket, action=ACTIONS[setting], deadline=exchange.deadline()
+    )
+    if setting == "location":
+        return xml_reply(_location(exchange.options.region))
+    if setting == "versioning":
+        return xml_reply(versioning_document(info.versioning))
+    if setting == "encryption":
+        options = decode_options(await exchange.kept_document(ENCRYPTION_OPTIONS))
+        if info.encryption.mode is EncryptionMode.NONE and options.blocks_customer_keys is None:
+            raise NotFound(
+                "s3.no_encryption", "The server side encryption configuration was not found", bucket=info.name
+            )
+        return xml_reply(bucket_encryption_document(info.encryption, options))
+    if setting in _ABSENT:
+        code, message = _ABSENT[setting]
+        raise NotFound(code, message, bucket=info.name)
+    return xml_reply(_DOCUMENTS[setting])
+
+
+async def handle_put_versioning(exchange: Exchange) -> Reply:
+    """PUT /bucket?versioning: PutBucketVersioning."""
+    versioning = await exchange.document(read_versioning, DOCUMENT_BYTES_MAX)
+    await exchange.objects.set_versioning(
+        exchange.caller, exchange.head.bucket, versioning, deadline=exchange.deadline()
+    )
+    return Reply()
+
+
+async def handle_put_encryption(exchange: Exchange) -> Reply:
+    """PUT /bucket?encryption: PutBucketEncryption. Source: AWS PutBucketEncryption."""
+    encryption, options = await exchange.document(read_bucket_encryption, DOCUMENT_BYTES_MAX)
+    await exchange.objects.set_bucket_at_rest(
+        exchange.caller, exchange.head.bucket, encryption=encryption, options=options, deadline=exchange.deadline()
+    )
+    return Reply()
+
+
+async def handle_delete_encryption(exchange: Exchange) -> Reply:
+    """DELETE /bucket?encryption: the bucket is encrypted as the cluster's default has it.
+
+    Source: AWS DeleteBucketEncryption.
+    """
+    await exchange.objects.set_bucket_at_rest(
+        exchange.caller, exchange.head.bucket, to_default=True, options=NO_OPTIONS, deadline=exchange.deadline()
+    )
+    return Reply(status=204)
+
+
+async def handle_get_replication(exchange: Exchange) -> Reply:
+    """Answers GetBucketReplication."""
+    bucket = exchange.head.bucket
+    rules = await exchange.objects.destinations(exchange.caller, bucket, deadline=exchange.deadline())
+    if not rules:
+        raise NotFound("s3.no_replication", "The replication configuration was not found", bucket=bucket)
+    return xml_reply(replication_document(bucket, rules))
+
+
+async def handle_put_replication(exchange: Exchange) -> Reply:
+    """Answers PutBucketReplication."""
+    bucket = exchange.head.bucket
+    rules = await exchange.document(partial(read_destinations, bucket=bucket), REPLICATION_BYTES_MAX)
+    await exchange.objects.set_destinations(exchange.caller, bucket, rules, deadline=exchange.deadline())
+    return Reply(status=200)
+
+
+async def handle_delete_replication(exchange: Exchange) -> Reply:
+    """Answers DeleteBucketReplication."""
+    await exchange.objects.set_destinations(exchange.caller, exchange.head.bucket, (), deadline=exchange.deadline())
+    return Reply(status=204)
+
+
+def _location(region: str) -> bytes:
+    """An empty element means us-east-1."""
+    name = "" if region == _DEFAULT_REGION else escape(region)
+    return (
+        f'<?xml version="1.0" encoding="UTF-8"?>\n<LocationConstraint xmlns="{NAMESPACE}">{name}</LocationConstraint>'
+    ).encode()

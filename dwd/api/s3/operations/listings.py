@@ -1,0 +1,69 @@
+"""The listings of a bucket: its objects, their versions, and uploads in parts."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.listing import ListQuery, list_document, read_list_query
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.core.storage_classes import wants_restore_status
+from dwd.api.s3.core.uploads import read_uploads_query, uploads_document
+from dwd.api.s3.core.versions import read_versions_query, versions_document
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.objects.access.actions import Action
+from dwd.objects.values import ListPage, UploadPage, VersionPage
+from dwd.runtime.turns import in_turns
+
+_NOTHING = VersionPage(versions=(), prefixes=(), truncated=False, next_key="", next_version="")
+
+
+async def handle_objects(exchange: Exchange) -> Reply:
+    """GET /bucket: ListObjects and ListObjectsV2. Source: AWS ListObjects, ListObjectsV2."""
+    version = 2 if exchange.operation is Operation.LIST_OBJECTS_V2 else 1
+    restores = wants_restore_status(exchange.head.headers)
+    query = read_list_query(exchange.head.bucket, exchange.head.query, version=version)
+    user = exchange.caller.user
+    if query.with_owner or not query.wanted.limit:
+        user = (await exchange.objects.bucket(exchange.caller, query.wanted.bucket, deadline=exchange.deadline())).owner
+    page = await _page(exchange, query)
+    return xml_reply(await in_turns(list_document(query, page, user, restores=restores)))
+
+
+async def handle_versions(exchange: Exchange) -> Reply:
+    """GET /bucket?versions: ListObjectVersions, also of a bucket that never kept versions."""
+    restores = wants_restore_status(exchange.head.headers)
+    query = read_versions_query(exchange.head.bucket, exchange.head.query)
+    info = await exchange.objects.bucket(
+        exchange.caller, query.wanted.bucket, action=Action.LIST_BUCKET_VERSIONS, deadline=exchange.deadline()
+    )
+    page = _NOTHING
+    if query.wanted.limit:
+        page = await exchange.objects.list_versions(exchange.caller, query.wanted, deadline=exchange.deadline())
+    return xml_reply(await in_turns(versions_document(query, page, info.owner, restores=restores)))
+
+
+async def handle_uploads(exchange: Exchange) -> Reply:
+    """GET /bucket?uploads: ListMultipartUploads. Source: AWS ListMultipartUploads."""
+    bucket = exchange.head.bucket
+    query = read_uploads_query(exchange.head.query)
+    await exchange.objects.bucket(
+        exchange.caller, bucket, action=Action.LIST_BUCKET_MULTIPART_UPLOADS, deadline=exchange.deadline()
+    )
+    page = UploadPage(uploads=(), prefixes=(), truncated=False)
+    if query.limit:
+        page = await exchange.objects.list_uploads(
+            exchange.caller,
+            bucket,
+            prefix=query.prefix,
+            delimiter=query.delimiter,
+            after_key=query.key_marker,
+            after_upload=query.upload_marker,
+            limit=query.limit,
+            deadline=exchange.deadline(),
+        )
+    headers = {"x-dwd-missing-regions": ",".join(page.missing_regions)} if page.missing_regions else None
+    return xml_reply(await in_turns(uploads_document(bucket, query, page)), headers)
+
+
+async def _page(exchange: Exchange, query: ListQuery) -> ListPage:
+    if not query.wanted.limit:
+        return ListPage(objects=(), prefixes=(), truncated=False, next_after="")
+    return await exchange.objects.list(exchange.caller, query.wanted, deadline=exchange.deadline())
