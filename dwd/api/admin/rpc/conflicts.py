@@ -1,22 +1,25 @@
-"""The Conflicts service: messages in, messages out; the verbs stand in `dwd.regions.conflicts` and
-`dwd.api.admin.conflicts`.
-"""
+"""The Conflicts service: what operators decide about conflicts, one by one or by a bucket's strategy."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
-from dwd.api.admin import conflicts
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.objects import streamed
 from dwd.api.plugins.access import CONTENTS
 from dwd.base.crdt.register import Register
 from dwd.base.crdt.resolutions import origin_of
-from dwd.base.errors import DwError, InvariantViolation, NotFound
+from dwd.base.errors import DwError, InvalidArgument, InvariantViolation, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.regions import Federation, FederationConfig
+from dwd.base.replication import REPLICATION, Strategy, encode_replication
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, ConflictsPage
+from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, ConflictsPage, Keep
+from dwd.meta.core.shard.replication.conflict_resolution import changed
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.at_rest import object_encryption
@@ -24,13 +27,29 @@ from dwd.objects.context import converted, fresh_bucket
 from dwd.objects.core.checksums import unwrapped
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
+from dwd.objects.documents import keep_document
 from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2_grpc
 from dwd.pb.admin.v1 import conflicts_pb2 as pb
 from dwd.regions.conflicts import inbox
-from dwd.regions.conflicts.resolution import OpenConflict
-from dwd.regions.conflicts.strategies import plan_for, resolver_region, writer_of
+from dwd.regions.conflicts.hook import Webhooks, hook_missing, merge_by
+from dwd.regions.conflicts.inbox import dot_of
+from dwd.regions.conflicts.resolution import OpenConflict, usual_suffix
+from dwd.regions.conflicts.strategies import against_merging, plan_for, resolver_region, writer_of
 
 PREVIEW_BYTES = 1_024
+KEEP_DAYS_MAX = 3_650
+_CHOICES = {keep.name.lower(): keep for keep in Keep}
+_HOOK = re.compile(r"[\w.~/-]{0,256}", re.ASCII)
+
+
+@frozen
+class Choice:
+    """What an operator said about one conflict."""
+
+    keep: str
+    seen: str
+    suffix: str = ""
+    hook: str = ""
 
 
 class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
@@ -87,8 +106,8 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._bucket(request.bucket)
         record, deadline = await self._find(row, request.key, request.id), self._context.deadline()
         case = OpenConflict(context=self._context.regions.objects, row=row, record=record, who=peer_of(context).name)
-        choice = conflicts.Choice(keep=request.keep, seen=request.seen, suffix=request.suffix, hook=request.hook)
-        new_key = await conflicts.resolve(case, federation, choice, self._context.regions.webhooks, deadline=deadline)
+        choice = Choice(keep=request.keep, seen=request.seen, suffix=request.suffix, hook=request.hook)
+        new_key = await resolve(case, federation, choice, self._context.regions.webhooks, deadline=deadline)
         return pb.ConflictOutcome(
             key=record.key,
             id=inbox.id_of(record.loser.dot),
@@ -128,7 +147,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         self, request: pb.SetConflictStrategyRequest, context: Context
     ) -> pb.ConflictStrategy:
         federation, row = await self._bucket(request.bucket)
-        await conflicts.set_strategy(
+        await set_strategy(
             self._context, row.name, name=request.strategy, hook=request.hook, keep_days=request.keep_days
         )
         return self._strategy(federation, row)
@@ -179,6 +198,53 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             expires_unix_ms=plan.due_unix_ms,
             overtaken=record.is_overtaken or record.has_later_version,
         )
+
+
+async def resolve(
+    case: OpenConflict, federation: Federation, choice: Choice, webhooks: Webhooks, *, deadline: float
+) -> str:
+    """Returns the loser's new key, if it got one. Raises InvalidArgument, Unavailable, and as `OpenConflict` does."""
+    keep = _CHOICES.get(choice.keep)
+    if keep is None or (choice.suffix and keep is not Keep.BOTH):
+        raise InvalidArgument("geo.conflict_choice", "keep current, loser, both or merged; only both takes a suffix")
+    if not _HOOK.fullmatch(choice.hook) or (choice.hook and keep is not Keep.MERGED):
+        raise InvalidArgument("geo.conflict_choice", "only merged takes a hook, as REMOTE or REMOTE/PATH")
+    case.context.gate.require_open()
+    if keep is Keep.BOTH:
+        suffix = choice.suffix or usual_suffix(case.record, federation.charter)
+        await case.keep_both(suffix, deadline=deadline)
+        return case.record.key + suffix
+    if dot_of(choice.seen) != case.record.seen:
+        raise changed()
+    if keep is not Keep.MERGED:
+        await case.keep_one(keep, deadline=deadline)
+    elif obstacle := against_merging(case.record):
+        raise InvalidArgument("geo.conflict_choice", f"it cannot be merged: {obstacle}", hint="keep one side, or both")
+    else:
+        hook = choice.hook or case.context.meta.view.replication(case.row.name).hook
+        await merge_by(webhooks, hook, case, federation.charter, deadline=deadline)
+    return ""
+
+
+async def set_strategy(context: AdminContext, bucket: str, *, name: str, hook: str, keep_days: int) -> None:
+    """Changes what is given. Raises InvalidArgument; NotFound geo.hook_missing."""
+    before = context.meta.view.replication(bucket)
+    if name and name not in tuple(Strategy):
+        raise InvalidArgument("geo.strategy", f"a strategy is one of {', '.join(Strategy)}")
+    if keep_days > KEEP_DAYS_MAX:
+        raise InvalidArgument("geo.strategy", f"losers are kept for at most {KEEP_DAYS_MAX} days")
+    strategy = Strategy(name or before.strategy)
+    if not _HOOK.fullmatch(hook) or (hook and strategy is not Strategy.MERGE):
+        raise InvalidArgument("geo.strategy", "only the strategy merge takes a hook, as REMOTE or REMOTE/PATH")
+    if strategy is Strategy.MERGE:
+        hook = hook or before.hook
+        remote = context.meta.view.remote(hook.partition("/")[0])
+        if remote is None or not remote.endpoint:
+            raise hook_missing(hook)
+    after = replace(before, strategy=strategy, hook=hook, conflict_keep_days=keep_days or before.conflict_keep_days)
+    await keep_document(
+        context.regions.objects, bucket, REPLICATION, encode_replication(after), deadline=context.deadline()
+    )
 
 
 def _side(register: Register | None, row: ObjectRow | None, config: FederationConfig) -> pb.ConflictSide:

@@ -1,23 +1,59 @@
-"""The Events service: messages in, messages out."""
+"""The Events service. A misspelt name in a filter is an error, not an empty page."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 
-from dwd.api.admin.events.conditions import checked_kinds, device_subject, node_subject
-from dwd.api.admin.events.kinds import KINDS
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.filters import bucket_filter, unknown
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.ids import event_name, parse_event_name, parse_job_name
+from dwd.base.ids import event_name, hex_id, parse_event_name, parse_hex_id, parse_job_name
+from dwd.base.short_ids import chosen_id
+from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import EventRow, GetEvent, ListEvents, Severity
 from dwd.meta.core.control.queries import Topology
 from dwd.pb.admin.v1 import events_pb2 as pb
 from dwd.pb.admin.v1 import events_pb2_grpc
 
+_BY_SUBJECT = {
+    "advisories": "found cleared",
+    "alert": "firing acknowledged resolved silence silence.added silence.ended rule escalation dead_letter outbox",
+    "autopilot": "decided refused",
+    "bucket": "created changed deleted",
+    "channel": "set removed",
+    "class": "changed disposed",
+    "cluster": "created recovered",
+    "compliance": "violated mended break_glass",
+    "device": "added failed read_only lost retired draining undrained reweighted recovered",
+    "failover": "began ended relieved",
+    "group": "elected pinned",
+    "incident": "opened updated closed",
+    "job": "started paused resumed cancelling cancelled done failed taken_over",
+    "layout": "staged applied retired",
+    "maintenance": "began ended",
+    "node": "joined moved draining drained undrained removed down up started",
+    "object": "shared unshared",
+    "protection": "ended key_disabled",
+    "rebalance": "began ended",
+    "region": "caught_up old_disks writes_withdrawn",
+    "repair": "began ended",
+    "review": "opened expired finished cancelled",
+    "setting": "changed",
+    "shard": "split merged decided",
+    "slo": "applied reported",
+    "sql": "suspicious view view.created view.dropped",
+    "upgrade": "canary rolling upgraded finalizing finalized rolled_back stopped rolling_back node_switched "
+    "node_failed finalize_refused region_shifted region_rolling region_held region_approved region_done region_failed",
+}
+KINDS = frozenset(
+    {*_BY_SUBJECT, *(f"{subject}.{word}" for subject, words in _BY_SUBJECT.items() for word in words.split())}
+)
+"""The kinds that this release records, and their beginnings. Another is refused, unless the history holds one."""
 LIST_DEFAULT = 100
+_WHOLE_ID = re.compile(r"[0-9a-f]{16}")
 
 
 class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
@@ -71,6 +107,34 @@ def event_message(row: EventRow) -> pb.Event:
         cause=_name(row.cause),
         by=row.by,
     )
+
+
+def node_subject(topology: Topology, wanted: str) -> str:
+    """Finds a node by name or id, also one that was removed. Raises NotFound, InvalidArgument."""
+    names = {hex_id(row.node): row.name for row in topology.removed}
+    names |= {hex_id(row.node): row.name for row in topology.nodes}
+    if wanted in names.values():
+        return subjects.node(wanted)
+    return subjects.node(names[chosen_id(wanted, names, what="node", see="dwctl node list")])
+
+
+def device_subject(topology: Topology, wanted: str) -> str:
+    """A device that went with its node is found by its whole id. Raises NotFound, InvalidArgument."""
+    if _WHOLE_ID.fullmatch(wanted) is None:
+        known = {hex_id(row.device): "" for row in topology.devices}
+        wanted = chosen_id(wanted, known, what="device", see="dwctl device list")
+    return subjects.device(parse_hex_id(wanted))
+
+
+def checked_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
+    """Raises InvalidArgument."""
+    if len(kinds) > table.KINDS_MAX or not all(table.is_kind(kind) for kind in kinds):
+        raise InvalidArgument(
+            "event.kind",
+            f"name up to {table.KINDS_MAX} kinds, each of words with dots between them",
+            hint="kinds look like node.down, and node stands for all that begin so",
+        )
+    return tuple(kinds)
 
 
 def _subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str]:

@@ -7,20 +7,22 @@ from dataclasses import replace
 
 from dwd.api.admin import joins, keys, profiles, users
 from dwd.api.admin.admin_only import require_admin_for
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import OPERATOR, PEER_SECONDS, AdminContext
 from dwd.api.admin.join_request import JoiningNode
-from dwd.api.admin.rpc import objects, settings, status, workers
+from dwd.api.admin.rpc import objects, status, workers
 from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.scopes import covers, scope_of
 from dwd.base.errors import InvalidArgument, PermissionDenied
-from dwd.base.ids import NodeId, parse_hex_id, stamp_ms
+from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
+from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import usage
 from dwd.net.pki.peers import PeerKind
+from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import bucket_info
 from dwd.objects.values import BucketInfo, Caller
@@ -64,7 +66,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await workers.set_worker(self._context, request)
 
     async def ListSettings(self, request: pb.ListSettingsRequest, context: Context) -> pb.ListSettingsReply:
-        return await settings.list_settings(self._context, request)
+        return await list_settings(self._context, request)
 
     async def CreateBucket(self, request: pb.CreateBucketRequest, context: Context) -> pb.Bucket:
         owner = request.owner or await users.first_admin(self._context)
@@ -163,6 +165,21 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:
         await users.delete_access_key(self._context, request.id)
         return pb.DeleteAccessKeyReply()
+
+
+async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:
+    """Lists the settings of the named node, or of this one. Raises NotFound, or Unavailable without an answer."""
+    if not request.local and request.node:
+        node = node_named(context.meta.view.topology(), request.node).node
+        if node != context.node:
+            stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
+            own = pb.ListSettingsRequest(local=True)
+            return await call(stub.ListSettings, own, seconds=PEER_SECONDS, mutation=False)
+    rows = (
+        pb.Setting(section=row.section, key=row.key, value=row.value, is_default=row.is_default)
+        for row in context.settings()
+    )
+    return pb.ListSettingsReply(node=hex_id(context.node), settings=rows)
 
 
 def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:

@@ -3,19 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
+from dataclasses import replace
 
-from dwd.api.admin import bucket_rules
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.rpc.base import Context
+from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import REGISTERED
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Declared, declared, declared_as
-from dwd.objects.core.content_rules import ContentRules
+from dwd.base.validation.media_types import check_allowed
+from dwd.base.validation.sniffing import HEAD_BYTES
+from dwd.meta.core.control.documents import RULES, RULES_VERSION
+from dwd.objects.core.content_rules import (
+    SCHEMA_BYTES_MAX,
+    TYPES_MAX,
+    ContentRules,
+    decode_rules,
+    encode_rules,
+    without,
+)
+from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX, build_validator
 from dwd.objects.core.names import NEW_KEY
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import validation_pb2 as pb
 from dwd.pb.admin.v1 import validation_pb2_grpc
 from dwd.runtime import lazy
+from dwd.runtime.turns import in_turns
 
 BUILT_IN_FIELDS = (
     "dwd.api.admin.users:_USER_NAME",
@@ -56,7 +70,7 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         return pb.Verdict(accepted=True)
 
     async def GetBucketRules(self, request: pb.GetBucketRulesRequest, context: Context) -> pb.BucketRules:
-        return _rules(await bucket_rules.rules_of(self._context, request.bucket))
+        return _rules(await rules_of(self._context, request.bucket))
 
     async def SetBucketRules(self, request: pb.SetBucketRulesRequest, context: Context) -> pb.BucketRules:
         asked = request.rules
@@ -67,19 +81,52 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
             plain_keys=asked.plain_keys,
             schema=asked.schema,
         )
-        return _rules(await bucket_rules.change_rules(self._context, request.bucket, given, request.unset))
+        return _rules(await change_rules(self._context, request.bucket, given, request.unset))
 
     async def TestBucketRules(self, request: pb.TestBucketRulesRequest, context: Context) -> pb.Verdict:
         headers = ObjectHeaders(content_type=request.content_type or ObjectHeaders().content_type)
         try:
             NEW_KEY.check(request.key)
             async with self._trying:
-                await bucket_rules.try_rules(
-                    self._context, request.bucket, request.key, headers, request.size, request.head
-                )
+                await try_rules(self._context, request.bucket, request.key, headers, request.size, request.head)
         except InvalidArgument as error:
             return _refused(error)
         return pb.Verdict(accepted=True)
+
+
+async def rules_of(context: AdminContext, bucket: str) -> ContentRules:
+    """Raises NotFound objects.no_such_bucket."""
+    return decode_rules(await context.objects.document(OPERATOR, bucket, RULES, deadline=context.deadline()))
+
+
+async def change_rules(context: AdminContext, bucket: str, given: ContentRules, unset: Iterable[str]) -> ContentRules:
+    """Take out the rules named in `unset`, put in those `given`. Raises InvalidArgument for rules that could not be
+    used, NotFound objects.no_such_bucket.
+    """
+    rules = replace(without(await rules_of(context, bucket), unset), **given.changed())
+    if len(rules.types) > TYPES_MAX:
+        raise InvalidArgument("objects.too_many_types", f"a bucket names at most {TYPES_MAX} types")
+    if len(rules.schema.encode()) > SCHEMA_BYTES_MAX:
+        raise InvalidArgument("objects.schema_too_large", f"a schema has at most {SCHEMA_BYTES_MAX:,} bytes")
+    rules = replace(rules, types=tuple(map(check_allowed, rules.types)))
+    await in_turns(build_validator(rules))
+    await await_version(context, RULES_VERSION)
+    await context.objects.set_document(OPERATOR, bucket, RULES, encode_rules(rules), deadline=context.deadline())
+    return rules
+
+
+async def try_rules(
+    context: AdminContext, bucket: str, key: str, headers: ObjectHeaders, size: int, head: bytes
+) -> None:
+    """Judge an object as if it were stored. `head`: its first bytes, or all up to DOCUMENT_BYTES_MAX. Raises as that
+    would.
+    """
+    validator = await in_turns(build_validator(await rules_of(context, bucket)))
+    validator.admit(key, headers)
+    validator.admit_size(size)
+    validator.admit_head(headers, head[:HEAD_BYTES])
+    if size <= DOCUMENT_BYTES_MAX:
+        await in_turns(validator.admit_document(headers, head))
 
 
 def _field(one: Declared) -> pb.Field:

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.points import SETTINGS_CHECKS
+from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.api.admin.settings.names import key_words, text_words
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
@@ -32,6 +32,7 @@ from dwd.meta.records import until_uncontended
 from dwd.net.middleware.current import changed
 
 CHANGES_SHOWN = 5
+_SEE = "`dwctl settings history` shows the versions"
 
 
 @frozen
@@ -130,6 +131,36 @@ async def apply_plan(
     return await until_uncontended("the settings", attempt, conflict="meta.settings_changed", busy=busy)
 
 
+def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Snapshot) -> Plan:
+    """Plans a new version that brings back an earlier one. Undoes what came after version `to`, or else the last
+    change. With a name it does so for that setting alone.  Raises NotFound settings.no_such_version,
+    settings.no_history; and what `judged` raises.
+    """
+    changes = [row for row in snapshot.changes if name in {"", split_key(row.key)[0]}]
+    if to is None:
+        if not changes:
+            raise NotFound("settings.no_history", f"no change of {name or 'any setting'} is kept", hint=_SEE)
+        to = changes[0].version - 1
+    if not snapshot.oldest <= to <= snapshot.version:
+        message = f"the history has versions {snapshot.oldest} to {snapshot.version}, not {to}"
+        raise NotFound("settings.no_such_version", message, hint=_SEE)
+    undone = [row for row in changes if row.version > to]
+    switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.all())})
+    undone = [row for row in undone if row.key not in switches]
+    edits = {row.key: row.before for row in undone if _has_its_owner(context, row)}
+    gone = sorted({row.key for row in undone} - edits.keys())
+    return Plan(
+        version=snapshot.version,
+        proposal=check_edits(context, edits, snapshot),
+        pinned=True,
+        reason=f"rollback to version {to}",
+        notes=(
+            *(f"{key_words(context, key)} is left out: its owner was removed since." for key in gone),
+            *(f"{key_words(context, key)} is left out: only `dwctl compliance` changes it." for key in switches),
+        ),
+    )
+
+
 async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) -> int:
     meta, proposal = context.meta, plan.proposal
     if not proposal.edits:
@@ -169,3 +200,12 @@ def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[Sett
         hint="look at `dwctl settings history`, then run the command again if you still want it",
         version=snapshot.version,
     )
+
+
+def _has_its_owner(context: AdminContext, row: SettingChangeRow) -> bool:
+    """A bucket that was made later only has the name of the one that was meant."""
+    view, (_, scope) = context.meta.view, split_key(row.key)
+    if scope.bucket:
+        bucket = view.bucket(scope.bucket)
+        return bucket is not None and bucket.created <= row.changed
+    return scope.node is None or view.topology().node(scope.node) is not None

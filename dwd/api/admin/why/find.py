@@ -13,17 +13,22 @@ from dataclasses import replace
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.points import CLUSTER_REASONS, EXPLAINERS
-from dwd.api.admin.why import bucket, cluster, device, goal, group, job, lookup, node, shard
-from dwd.api.admin.why.explanation import Explanation
+from dwd.api.admin.why import device, group, job, lookup, node, shard
+from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
+from dwd.cluster.survival.core.goals import GoalState
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.net.middleware import current
 from dwd.net.middleware.request import Effect
 
+NAMED_MAX = 8
+GROUPS_MAX = 8
+"""So many groups are named, those without a leader first. One dead node may be a member of thousands."""
 JOB_SECONDS = 4.0
 EVENTS_MAX = 5
 SUBJECTS_MAX = 8
@@ -40,7 +45,7 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     snapshot = await look()
     if wanted == "cluster":
         whole = await _with_shards_and_goals(
-            context, cluster.explain(snapshot), context.meta.shards(), context.meta.view.buckets()
+            context, _explain_cluster(snapshot), context.meta.shards(), context.meta.view.buckets()
         )
         more = [one for reasons in await CLUSTER_REASONS.in_use(context) for one in reasons(context)]
         return replace(whole, reasons=(*whole.reasons, *more), events=await _latest(context, snapshot, ()))
@@ -78,7 +83,7 @@ async def _with_shards_and_goals(
     context: AdminContext, found: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
 ) -> Explanation:
     of_shards, of_goals = await asyncio.gather(
-        shard.overview(context, frozenset(shards)), goal.reasons(context, buckets)
+        shard.overview(context, frozenset(shards)), _goal_reasons(context, buckets)
     )
     return replace(found, reasons=(*found.reasons, *of_shards, *of_goals))
 
@@ -125,7 +130,7 @@ async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -
     if row is None:
         return None
     deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
-    found = bucket.explain(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    found = _explain_bucket(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
     return await _with_shards_and_goals(context, found, shards, (row,))
 
 
@@ -154,3 +159,65 @@ _FINDERS: Mapping[str, Finder] = {
 """The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
 """Kinds of things that the history remembers once they are gone, and how their subjects begin."""
+
+
+def _explain_bucket(
+    snapshot: ClusterSnapshot, name: str, shards: Sequence[int], *, deleting: bool, jobs: tuple[Reason, ...]
+) -> Explanation:
+    """`shards`: the groups that hold it."""
+    reasons: list[Reason] = []
+    if deleting:
+        waits_for = "its shards to agree that it is empty, which a worker asks them for"
+        reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
+    for number in shards:
+        if not snapshot.is_led(number):
+            reasons += group.reasons_of(snapshot, number)
+    served = [number for number in shards if snapshot.is_led(number)]
+    status = "served" if len(served) == len(shards) else "not served" if not served else "served in part"
+    if snapshot.degraded:
+        what = f"repair: {snapshot.degraded} blocks of the cluster, of this bucket or others, are not as they should be"
+        reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
+    about = (subjects.bucket(name),)
+    return Explanation(id=name, what="bucket", standing=status, reasons=(*reasons, *jobs), subjects=about)
+
+
+def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
+    """Explains the cluster: each node, group and device in trouble with its reasons, once; then what blocks lack."""
+    reasons: list[Reason] = []
+    for found_node in snapshot.nodes:
+        reasons += node.explain(snapshot, found_node).reasons
+    worst_first = sorted(snapshot.groups, key=lambda one: snapshot.is_up(one.leader))
+    waiting = [found for one in worst_first if (found := tuple(group.reasons(snapshot, one)))]
+    reasons += (reason for found in waiting[:GROUPS_MAX] for reason in found)
+    if more := len(waiting[GROUPS_MAX:]):
+        reasons.append(Reason(about=f"each of {more:,} more groups", waits_for="a member", next="dwctl raft status"))
+    for found_device in snapshot.devices:
+        if found_device.state != "unreachable":  # its node is named above
+            reasons += device.reasons(snapshot, found_device)
+    if snapshot.degraded:
+        what = f"{snapshot.degraded} blocks to be repaired"
+        reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
+    elif snapshot.degraded is None:
+        what = "new leaders to count their blocks" if snapshot.uncounted else "leaders that answer: it is not known"
+        reasons.append(Reason(about="redundancy", waits_for=what))
+    return Explanation(
+        id=snapshot.name, what="cluster", standing=snapshot.health, reasons=tuple(dict.fromkeys(reasons))
+    )
+
+
+async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
+    """Judges those of the buckets that have a goal. Goals that are not kept come before those at risk."""
+    assessments = await context.survival.assessor.verdicts(buckets)
+    short = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
+    short.sort(key=lambda one: one[1].state is GoalState.AT_RISK)
+    found = [
+        Reason(
+            about=f"bucket {aim.bucket}",
+            waits_for=f"its survival goal {aim.policy.goal}, which is {assessment.state}: {assessment.reason}",
+            next=assessment.remedy,
+        )
+        for aim, assessment in short[:NAMED_MAX]
+    ]
+    if more := len(short) - len(found):
+        found.append(Reason(about=f"each of {more} more buckets", waits_for="its goal", next="dwctl topology goals"))
+    return tuple(found)

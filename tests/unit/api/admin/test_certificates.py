@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.api.admin.context import CertificateStatus
-from dwd.api.admin.rpc.certificates import certificate_alarms, certificate_info, is_urgent
+from dwd.api.admin.rpc.status import certificate_alarms, certificate_info, is_urgent
 from dwd.net.pki.renewal import Life
 from dwd.pb.admin.v1 import admin_pb2 as pb
 

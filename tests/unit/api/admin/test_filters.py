@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.events.kinds import KINDS
+from dwd.api.admin.rpc.events import KINDS
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.features.alerting.core.typed_matchers import checked_matchers

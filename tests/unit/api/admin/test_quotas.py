@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from dwd.api.admin.quotas import set_quota
+from dwd.api.admin.rpc.lifecycle import set_quota
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.core.control import quotas
 from dwd.meta.core.control.commands import Holder, Quota, UpdateNode

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.rpc.why_snapshot import snapshot_of, with_pending
-from dwd.api.admin.why import block, bucket, cluster, device, group, node, shard
+from dwd.api.admin.why import block, device, find, group, node, shard
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.base.ids import GroupId, NodeId, Stamp
@@ -77,7 +77,7 @@ def of_group(found: ClusterSnapshot) -> Explanation:
 
 
 def of_bucket(found: ClusterSnapshot) -> Explanation:
-    return bucket.explain(found, "b", [1], deleting=False, jobs=())
+    return find._explain_bucket(found, "b", [1], deleting=False, jobs=())
 
 
 def of_block(found: ClusterSnapshot) -> Explanation:
@@ -163,9 +163,14 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
         (of_lent_block, {}, ["less redundancy", "brings a fragment back", "heal status"], []),
         (of_short_block, {}, ["a device that takes a fragment", "add a device"], []),
         (of_bare_block, {"device": {"state": "unreachable"}}, ["not readable now", "why d2000000"], ["rebuilds"]),
-        (cluster.explain, {"degraded": 0}, ["healthy"], ["waits for"]),
-        (cluster.explain, {"no_quorum": True}, ["n3", "group 0 (control)", RECOVER, "not known"], ["node remove"]),
-        (cluster.explain, {**DEAD, "degraded": 7}, ["node n2", "7 blocks to be repaired"], []),
+        (find._explain_cluster, {"degraded": 0}, ["healthy"], ["waits for"]),
+        (
+            find._explain_cluster,
+            {"no_quorum": True},
+            ["n3", "group 0 (control)", RECOVER, "not known"],
+            ["node remove"],
+        ),
+        (find._explain_cluster, {**DEAD, "degraded": 7}, ["node n2", "7 blocks to be repaired"], []),
     ],
 )
 def test_what_is_wrong_is_named_with_the_next_step(
@@ -197,7 +202,7 @@ def test_node_is_told_with_settings_that_are_not_in_effect_and_with_autopilot() 
 def test_cluster_names_few_groups_when_a_dead_node_was_in_thousands() -> None:
     members = (("n1", "leader"), ("n2", "probe"))
     groups = tuple(GroupSnapshot(group=n, leader="" if n == 4_999 else "n1", members=members) for n in range(5_000))
-    text = told(cluster.explain(replace(seen(**DEAD, degraded=0), groups=groups)))
+    text = told(find._explain_cluster(replace(seen(**DEAD, degraded=0), groups=groups)))
     assert "group 4999 (shard) waits for a leader" in text
     assert "each of 4,992 more groups" in text
     assert text.count("waits for") == 10

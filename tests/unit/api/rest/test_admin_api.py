@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from google.protobuf import descriptor_pool, json_format, message_factory
 
-from dwd.api.admin import bucket_rules
+from dwd.api.admin.rpc import validation
 from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.validation import ValidationServicer
 from dwd.api.plugins.access import PREFIX
@@ -203,7 +203,7 @@ async def test_largest_document_is_tried_by_the_rules_of_a_bucket(api: Rest, mon
     async def try_rules(*arguments: Any) -> None:
         tried.append(arguments[-1])
 
-    monkeypatch.setattr(bucket_rules, "try_rules", try_rules)
+    monkeypatch.setattr(validation, "try_rules", try_rules)
     head = bytes(DOCUMENT_BYTES_MAX)
     request = {"key": "a.json", "size": len(head), "head": base64.b64encode(head).decode()}
     answer = await api.call("POST", "/api/v1/buckets/photos/rules:test", request)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.quotas import set_quota
+from dwd.api.admin.rpc.lifecycle import set_quota
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.documents import OBJECT_LOCK

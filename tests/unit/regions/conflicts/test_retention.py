@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.api.admin.quotas import quota_of
+from dwd.api.admin.rpc.lifecycle import quota_of
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.quotas import quota_of, set_quota
+from dwd.api.admin.rpc.lifecycle import quota_of, set_quota
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.objects import quotas
 from tests.fakes.meta_nodes import CLOCK, soon

@@ -8,10 +8,9 @@ from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.cluster_settings import queries
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, in_use_here, on_nodes
-from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits
+from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits, plan_rollback
 from dwd.api.admin.settings.consequences import consequences
 from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
-from dwd.api.admin.settings.rollback import plan_rollback
 from dwd.api.admin.settings.snapshot import Snapshot
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.settings.commands import SettingEdit
