@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext
-from dwctl.text import when
+from dwctl.tables import when
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.escaping import shell_word
 from dwd.base.frozen import frozen

@@ -17,7 +17,7 @@ from contextlib import suppress
 from enum import IntEnum
 
 from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
-from dwctl.text import when
+from dwctl.tables import when
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailable
 from dwd.base.frozen import frozen
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from dwctl.terminal import columns_of, folded
 from dwd.base.escaping import visible
 from dwd.base.frozen import frozen
+from dwd.base.units import format_time
 
 if TYPE_CHECKING:
     from rich.text import Text
@@ -175,6 +176,16 @@ def for_terminal(found: Table, width: int) -> Text:
     from rich.text import Text
 
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in laid_out(found, width))
+
+
+def when(unix_ms: int) -> str:
+    """Unix milliseconds as UTC: "2026-03-01 12:00:00Z"."""
+    return format_time(unix_ms) if unix_ms else "-"
+
+
+def revoked(what: str) -> str:
+    """Adds what a revocation cannot reach."""
+    return f"{what}\na cut-off node accepts it for reads that need no quorum, until it reconnects"
 
 
 def _cells(found: Table) -> list[list[str]]:

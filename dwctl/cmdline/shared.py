@@ -12,7 +12,9 @@ The verb never sees these values: they are the `Invocation` while it runs.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from enum import StrEnum
 from functools import cache
 from typing import Annotated, Any
@@ -20,7 +22,6 @@ from typing import Annotated, Any
 import typer
 
 from dwctl.cmdline import effects
-from dwctl.cmdline.bad_values import refusing_bad_values
 from dwctl.dry_run import Withheld
 from dwctl.invocation import Form, Invocation, invoked
 from dwctl.output import Output
@@ -28,6 +29,9 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.exits import exit_code
 
 PREFIX = "shared_"
+_SURROGATE = re.compile("[\ud800-\udfff]")
+"""Python turns each byte of an argument that is not UTF-8 into one."""
+_OUT_OF_RANGE = "Value out of range: "
 
 
 class Format(StrEnum):
@@ -90,6 +94,28 @@ def equip(verb: str, command: Any) -> None:
     command.callback = run
 
 
+@contextmanager
+def refusing_bad_values(verb: str, values: Iterable[object]) -> Iterator[None]:
+    """Raises InvalidArgument for a text or number that no request can carry, and for a path that cannot be used."""
+    try:
+        yield
+    except UnicodeError as error:  # the name of a file may be any bytes, so this cannot be checked in advance
+        if (word := next(filter(_SURROGATE.search, _words(values)), None)) is None:
+            raise
+        hint = "names and keys are UTF-8; check the locale"
+        raise InvalidArgument("dwctl.usage", f"{word[:40]!a} is not UTF-8", hint=hint) from error
+    except ValueError as error:
+        if not str(error).startswith(_OUT_OF_RANGE):
+            raise
+        message = f"a value is out of range: {str(error).removeprefix(_OUT_OF_RANGE)[:40]}"
+        raise InvalidArgument("dwctl.usage", message, hint=f"see `dwctl {verb} --help`") from error
+    except OSError as error:
+        if error.filename is None:
+            raise
+        message = f"cannot use {str(error.filename)[:200]}: {error.strerror}"
+        raise InvalidArgument("dwctl.file", message, hint="check the path") from error
+
+
 def _wanted(verb: str, own: set[str]) -> Iterator[str]:
     if not effects.only_reads(verb):
         yield "--dry-run"
@@ -133,3 +159,8 @@ def _withhold_local(verb: str, given: dict[str, Any]) -> None:
         if value and name != "as_json"
     }
     raise Withheld(effects.LOCAL[verb], fields)
+
+
+def _words(values: Iterable[object]) -> Iterator[str]:
+    for value in values:
+        yield from map(str, value if isinstance(value, list | tuple) else [value])

@@ -16,11 +16,14 @@ import signal
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
+
+import typer
 
 from dwctl.context import ClusterContext, contexts, find_cluster
 from dwctl.files import write_whole
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.numbers import parse_number
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -31,6 +34,10 @@ VALUES_MAX = 5_000
 
 Values = Iterable[tuple[str, str]]
 """Words with their descriptions."""
+LEVEL_DEFAULT = 1
+"""On text and JSON level 3 saves little more, at half the speed (docs/adr/0010)."""
+LEVEL_MAX = 19
+CompressionOption = Annotated[str, typer.Option(help="Compress what is stored: off, zstd, or zstd:LEVEL (1 to 19).")]
 
 
 def _nodes(client: AdminClient) -> Values:
@@ -139,6 +146,25 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
         return dict(json.loads(cache.read_text()))
     except (DwError, OSError, ValueError):
         return {}
+
+
+def parse_compression(text: str) -> int:
+    """A zstd level, 0 for none. Raises InvalidArgument."""
+    name, _, level = text.partition(":")
+    if text == "off":
+        return 0
+    if name == "zstd" and not level and ":" not in text:
+        return LEVEL_DEFAULT
+    number = parse_number(level)
+    if name == "zstd" and number is not None and 1 <= number <= LEVEL_MAX:
+        return number
+    raise InvalidArgument(
+        "dwctl.compression", f"not a compression: {text[:32]!r}", hint=f"off, zstd, or zstd:1 to zstd:{LEVEL_MAX}"
+    )
+
+
+def compression_name(level: int) -> str:
+    return f"zstd:{level}" if level else "off"
 
 
 def _cache(cluster: ClusterContext, kinds: Sequence[str]) -> Path:

@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+import json
 import sys
+import tempfile
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl import context as contexts
-from dwctl.credentials import now_unix_ms, read_credentials
-from dwctl.files import blaming
-from dwctl.login import log_in, who_am_i
+from dwctl.context import ClusterContext, read_cluster
+from dwctl.credentials import now_unix_ms, read_authority, read_credentials
+from dwctl.files import blaming, write_whole
 from dwctl.output import Output
-from dwctl.session import ContextOption, admin, cluster_status
-from dwctl.tables import table
-from dwctl.text import when
+from dwctl.session import ContextOption, admin, cluster_status, connected
+from dwctl.tables import table, when
 from dwctl.trust import trust_file
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
 from dwd.base.units import DAY_SECONDS, natural, time_left
 from dwd.base.user_files import STANDARD_INPUT, read_secret
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.operators_pb2 import WhoAmIReply
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -140,6 +145,42 @@ def show(sink: Output, context: ContextOption = None) -> None:
     sink.value(document, human)
     if trouble is not None:
         raise trouble
+
+
+def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -> WhoAmIReply:
+    """Writes a context into `folder` once the cluster has accepted the token. Raises DwError."""
+    if (folder / "cluster.json").exists() and read_cluster(folder / "cluster.json").token is None:
+        raise AlreadyExists(
+            "context.exists", f"{folder} holds an operator's context", hint="give --out a new directory"
+        )
+    document = {
+        "nodes": [{"id": address, "grpc": address} for address in addresses],
+        "operator": {"authority": "authority.pem", "token": "token"},
+    }
+    files = {
+        "authority.pem": read_authority(authority).decode(),
+        "token": word,
+        "cluster.json": json.dumps(document, indent=2) + "\n",
+    }
+    try:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+            for name, content in files.items():
+                write_whole(Path(scratch, name), content, mode=0o600)
+            who = who_am_i(read_cluster(Path(scratch, "cluster.json")))
+            folder.mkdir(mode=0o700, exist_ok=True)
+            for name in files:
+                Path(scratch, name).replace(folder / name)
+    except OSError as error:
+        raise StorageFailed(
+            "context.unwritable", f"cannot write {folder}: {error.strerror}", hint="give --out a directory of yours"
+        ) from error
+    return who
+
+
+def who_am_i(cluster: ClusterContext) -> WhoAmIReply:
+    with connected(cluster) as client:
+        return client.ask(client.operators.WhoAmI, client.operators_pb.WhoAmIRequest())
 
 
 def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import fcntl
 import os
 import signal
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -13,23 +14,23 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.commands.features.backup.restore import AtOption, BackupOption
-from dwctl.context import forget
+from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, restore_document
+from dwctl.context import forget, read_cluster
 from dwctl.dev import cluster, environment, federation, link_commands, processes
+from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
 from dwctl.dev.federation_plan import RELAY, FederationSpec, clusters_of, region_names
-from dwctl.dev.layout import NODES_MAX, DevFolder, daemon_names, load_plan
+from dwctl.dev.layout import NODES_MAX, DevFolder, Supervision, daemon_names, load_plan
 from dwctl.dev.live import watch
-from dwctl.dev.restore_wait import founding_options, restored_lines, wait_restored
 from dwctl.dev.selection import Chosen, DirOption, choose, folder_of
-from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
 from dwctl.interrupts import interruptible
-from dwctl.jobs import job_arguments
+from dwctl.jobs import job_arguments, require_done, states
 from dwctl.output import Output
-from dwctl.session import ContextOption
+from dwctl.session import Client, ContextOption, connected
 from dwctl.tables import Column, table
-from dwd.base.errors import Busy, DwError, InvalidArgument
+from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.escaping import shell_word
+from dwd.base.releases import Release, releases_among
 from dwd.base.units import counted
 
 app = typer.Typer(no_args_is_help=True)
@@ -295,6 +296,59 @@ def resume(sink: Output, node: NodeArgument, directory: DirOption = None, contex
     _done(sink, chosen, "resumed")
 
 
+def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Supervision | None:
+    """Returns what --slots and --release ask for. Raises InvalidArgument, NotFound, Conflict."""
+    if slots is None:
+        if release:
+            raise InvalidArgument("dev.bad_release", "--release names a slot", hint="give --slots too")
+        return None
+    directory, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
+    if not installed or (release and Release.parse(release) not in installed):
+        hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
+        raise NotFound("dev.no_slot", f"{slots} holds no slot {release}".rstrip(), hint=hint)
+    for place in clusters_of(folder).values():
+        if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(directory)):
+            hint = "leave --slots out, or give another --dir"
+            raise Conflict(
+                "dev.other_slots", f"{folder.root} holds a cluster that does not run from {slots}", hint=hint
+            )
+    return Supervision(slots=str(directory), release=release or str(installed[0]))
+
+
+def founding_options(
+    folder: DevFolder, fields: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
+) -> list[str]:
+    """Returns the options of `dwd init` for a restore, or none. Raises InvalidArgument."""
+    options = [f"--{name}={value}" for name, value in fields.items() if value] + ["--drill"] * drill
+    if not options:
+        return []
+    if federation or folder.federation.exists():
+        raise InvalidArgument("dev.is_federation", "a backup restores one cluster", hint="leave out --regions")
+    return [*options, f"--wait-for-nodes={len(load_plan(folder).nodes) if folder.plan.exists() else nodes}"]
+
+
+def restored_lines(document: Mapping[str, Any]) -> str:
+    """Returns the lines that `dev up` prints about a restore, if there was one."""
+    if (found := document.get("restore")) is None:
+        return ""
+    notes = "".join(f"  note        {note}\n" for note in found["notes"])
+    notes += "".join(f"  to do       {task}\n" for task in found.get("remaining", ()))
+    return f"  restored    the state of {found['recovered']}; versions proven: {found['proof']['proven']}\n{notes}"
+
+
+def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
+    """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
+    with connected(read_cluster(folder.cluster)) as client:
+        report("waiting for the restore to begin")
+        job, member = _begun(client, folder), ""
+        for state in states(client, job, lambda _: None):
+            if state.over:
+                require_done(state)
+            elif member != (member := state.blocker or state.step_name):
+                report(f"{job}: {member}")
+        return restore_document(client, job)
+
+
 def _signal(chosen: Chosen, number: signal.Signals) -> None:
     """Signals the chosen daemons that run. Raises Unavailable when none does."""
     running = [name for name in chosen.names if processes.live_pid(chosen.folder, name) is not None]
@@ -308,3 +362,20 @@ def _done(sink: Output, chosen: Chosen, what: str) -> None:
         federation.write_federation(DevFolder(root=chosen.folder.root.resolve().parent))
     state = processes.process_state(chosen.folder, chosen.names[0]).value
     sink.value({"node": chosen.label, "action": what, "state": state}, f"{chosen.label} {what}")
+
+
+def _begun(client: Client, folder: DevFolder) -> str:
+    deadline = time.monotonic() + SETTLE_SECONDS
+    order = folder.identity(load_plan(folder).nodes[0].name) / "restore.sealed"
+    while time.monotonic() < deadline:
+        ordered = order.exists()
+        for job in client.ask(
+            client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(over=True, limit=100, kind=KIND)
+        ).jobs:
+            if job.asked_by == "init":
+                return str(job.job)
+        if not ordered:
+            message = f"{folder.root} holds a cluster that was not made from a backup"
+            raise AlreadyExists("dev.not_new", message, hint="choose another --dir, or use `dwctl restore`")
+        time.sleep(SETTLE_POLL_SECONDS)
+    raise Unavailable("dev.restore_waits", "the restore has not begun", hint="see dr.founding in `dwctl worker list`")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.output import Output, print_line
 from dwctl.session import as_document
-from dwctl.text import when
+from dwctl.tables import when
 from dwd.base.escaping import visible
 from dwd.base.units import format_duration
 

@@ -8,8 +8,7 @@ from functools import partial
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table
-from dwctl.text import when
+from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table, when
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates

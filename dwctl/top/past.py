@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.features.metrics.figures import step_for, values_of
 from dwctl.session import STATUS_SECONDS, Client, as_document
-from dwctl.tables import Column, Line
-from dwctl.text import when
+from dwctl.tables import Column, Line, when
 from dwctl.top import cells
 from dwctl.top.cells import Cell
 from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column

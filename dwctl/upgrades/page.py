@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, for_terminal, table, when
 from dwctl.views.job_display import Seen, line
 from dwd.base.units import format_duration
 

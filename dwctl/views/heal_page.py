@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, for_terminal, table, when
 from dwd.base.redundancy import single_copies
 from dwd.base.units import format_bytes, format_duration, natural
 

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import layout_pb2
 
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.units import format_bytes
 
 LEVELS = ("zones", "racks", "nodes", "devices")

@@ -6,8 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, for_terminal, table, when
 from dwd.base.redundancy import single_copies
 from dwd.base.units import counted, format_bytes, format_duration, natural, time_left
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from dwd.base.frozen import frozen
-from dwd.objects.access.acl import Acl
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import Acl, AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision
 from dwd.objects.access.facts import NOTHING_SAID, Said

@@ -7,8 +7,7 @@ and to the others as soon as they hear of it.
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.objects.access.acl import Canned, canned_acl, is_public
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.malformed import PolicyRule, malformed

@@ -1,10 +1,15 @@
-"""Buckets: create, delete, look, list."""
+"""Buckets: create, delete, look, list.
+
+A bucket is its owner's alone unless its maker, or the cluster, says otherwise: everything in it is the owner's, and
+public access is blocked. What differs is kept in documents, which come after the bucket: until they are there it lets
+in fewer, not more.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, PermissionDenied
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import not_offered
@@ -14,9 +19,12 @@ from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AtRest, BucketRow
 from dwd.net.middleware.current import changed
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
+from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
@@ -29,8 +37,8 @@ from dwd.objects.core.encryption_options import (
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
-from dwd.objects.new_buckets import access_documents
-from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.objects.grantees import list_wanted
+from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
 PAGE = 1_000
@@ -188,3 +196,33 @@ async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple
         more = answer.more and bool(answer.buckets)
         after = answer.buckets[-1].name if answer.buckets else ""
     return tuple(found)
+
+
+async def access_documents(
+    context: Context, owner: str, ownership: Ownership | None, wish: AclSpec | None, *, deadline: float
+) -> dict[str, bytes]:
+    """By kind. Raises InvalidArgument objects.acl_in_the_way, objects.acl_blocked, and as `list_wanted` does."""
+    classic = CLASSIC_BUCKETS.of(context.meta.view.topology())
+    documents: dict[str, bytes] = {}
+    if classic:
+        documents[BLOCK] = REMOVED
+    if ownership is None and classic:
+        documents[OWNERSHIP] = REMOVED
+    elif ownership not in {None, Ownership.ENFORCED}:
+        documents[OWNERSHIP] = ownership.value.encode()
+    private = canned_acl(Canned.PRIVATE, owner, owner)
+    if wish is None or wish.acl(owner, owner) == private:
+        return documents
+    if OWNERSHIP not in documents:
+        raise InvalidArgument(
+            "objects.acl_in_the_way",
+            "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting",
+        )
+    if not classic and is_public(wish.acl(owner, owner)):
+        raise InvalidArgument(
+            "objects.acl_blocked", "Bucket cannot have public ACLs set with BlockPublicAccess enabled"
+        )
+    block = NOTHING_BLOCKED if classic else ALL_BLOCKED
+    rules = BucketRules(owner=owner, ownership=ownership or Ownership.WRITER, block=block)
+    documents[ACL] = encode_acl(await list_wanted(context, rules, wish, owner, deadline=deadline))
+    return documents

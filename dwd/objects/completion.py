@@ -13,8 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.meta.core.shard.commands import ChosenPart
 from dwd.meta.core.shard.rows import PartRow
-from dwd.objects.core.checksums import composite, full_object, parse_checksum
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import composite, composite_etag, full_object, parse_checksum
 from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.values import Checksum, Claim, CompletedPart, UploadInfo
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.notifications import KIND, OUTBOX_VERSION, RequestOrigin
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
 from dwd.base.versions import Lock
@@ -34,31 +36,52 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow
+from dwd.net.middleware.current import changing
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
 from dwd.objects.class_retention import retained, retention_classes
 from dwd.objects.core.checksums import parse_checksum
+from dwd.objects.core.content_validator import ContentValidator
 from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more
+from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import decode_rule, lock_of
-from dwd.objects.core.version_names import version_name
 from dwd.objects.memory_budgets import MemoryBudgets
-from dwd.objects.origins import origin_for
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.region_gate import RegionGate
 from dwd.objects.regions_port import Change, RegionPorts, plugged
 from dwd.objects.restores_port import RestoresSocket
 from dwd.objects.screen_port import Screen
-from dwd.objects.validator_cache import ValidatorCache
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
 
+KEPT_MAX = 256
+DOCUMENTS_AT_ONCE = 4
+"""Limits concurrent schema checks, since a parsed document takes ten times its size in memory."""
 BUCKET_LOOKS_MAX = 3
 ROWS_A_PIECE = 32
 """Of a listing. To read the headers of so many takes a few milliseconds where each has hundreds."""
 _TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
 """How shards refuse what their active version does not know; the second is the word of leaders of earlier releases."""
+ANONYMOUS = "Anonymous"
+REQUEST_ID_CHARACTERS_MAX = 128
+
+
+@dataclass(slots=True)
+class ValidatorCache:
+    """The content validators of one node."""
+
+    documents: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(DOCUMENTS_AT_ONCE))
+    _known: dict[tuple[str, Stamp], ContentValidator] = field(default_factory=dict)
+
+    def known(self, bucket: str, changed: Stamp) -> ContentValidator | None:
+        return self._known.get((bucket, changed))
+
+    def keep(self, bucket: str, changed: Stamp, judge: ContentValidator) -> None:
+        if len(self._known) >= KEPT_MAX:
+            self._known.clear()
+        self._known[bucket, changed] = judge
 
 
 @frozen
@@ -260,3 +283,22 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
         message = "The specified method is not allowed against a delete marker." if version else "no such key"
         raise NotFound(code, message, key=key, marker=True, version=version_name(found.version))
     return found
+
+
+def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
+    """Returns None where the bucket has no rules, and for what the cluster does by itself.
+
+    New rules give the bucket a new epoch. So a row that is newer than the local control state may have some.
+    """
+    view = meta.view
+    if KIND not in view.documents(row.name) and (known := view.bucket(row.name)) and known.epoch >= row.epoch:
+        return None
+    request = changing()
+    if request is None or request.bucket != row.name or meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
+        return None
+    return RequestOrigin(
+        action=request.action,
+        principal=request.who.removeprefix("user/") or ANONYMOUS,
+        address=request.address,
+        request_id=request.id[:REQUEST_ID_CHARACTERS_MAX],
+    )

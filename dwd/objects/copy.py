@@ -1,16 +1,23 @@
-"""Copy: inside a shard blocks are shared, across shards (and for small objects) bytes are copied."""
+"""Copy: inside a shard blocks are shared, across shards (and for small objects) bytes are copied.
+
+A copied part can name extents of its source's blocks, so that no byte is written (ADR 0053).
+"""
 
 from __future__ import annotations
 
+import asyncio
+import hashlib
 from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, InvalidArgument
-from dwd.base.ids import stamp_ms
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard import commands
+from dwd.meta.core.shard import commands, extents
+from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import visit
@@ -18,17 +25,16 @@ from dwd.objects.checksum_support import require_storable, with_checksum
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import require_same_rules, validate_copy
 from dwd.objects.context import Context, lock_for, propose
-from dwd.objects.core.names import NEW_KEY
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.core.ranges import RangeRequest
-from dwd.objects.core.version_names import version_name
 from dwd.objects.encryption import Encryption, EncryptionMode
-from dwd.objects.multipart import put_part
+from dwd.objects.multipart import put_part, upload_for_part
 from dwd.objects.new_objects import admit
 from dwd.objects.ports import ObjectReader
 from dwd.objects.put import kept_headers, put, shard_precondition
 from dwd.objects.read import Reader, open_object
 from dwd.objects.regions_port import BORROWED
-from dwd.objects.shared_parts import can_share, share_part
 from dwd.objects.values import (
     NO_CONDITION,
     Caller,
@@ -41,10 +47,13 @@ from dwd.objects.values import (
     Precondition,
     as_copied,
 )
+from dwd.objects.write_screen import is_screened
 from dwd.runtime.files import Buffer
 
 COPY_BYTES_MAX = 5 * 1024**3
 """S3's limit of one copy; larger objects are copied part by part."""
+KEPT_PER_BYTE_MAX = 3
+"""A part keeps at most so many times its own size alive in blocks. A smaller range gets blocks of its own."""
 
 
 class ReaderBody:
@@ -186,6 +195,61 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
         raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} is not as the copy wants it")
 
 
+def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
+    """Returns whether a part of that key may name the blocks of the opened range."""
+    info, view = source.info, context.meta.view
+    kept = sum(placed.content.plain_length for placed in source.extents)
+    return (
+        0 < kept <= KEPT_PER_BYTE_MAX * (source.range.end - source.range.start)
+        and not (source.sealing or info.headers.storage_class)
+        and info.bucket == bucket
+        and view.group_of(bucket, info.key) == view.group_of(bucket, key)
+        and context.meta.version(CONTROL_GROUP) >= extents.VERSION
+    )
+
+
+async def share_part(
+    context: Context, caller: Caller, source: Reader, key: str, upload_id: str, number: int, *, deadline: float
+) -> PartInfo | None:
+    """Makes a part of a range that passed `can_share`. Raises as `put_part` does.
+
+    Returns None where the bytes have to be written after all: the upload is sealed, screened or has a storage
+    class or a checksum, the source changed meanwhile, or the shard does not know extents yet.
+    """
+    row, begun = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
+    headers = decode_headers(begun.headers)
+    if begun.sealing or begun.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
+        return None
+    size = source.range.end - source.range.start
+    await context.quotas.admit_part(row, size, deadline=deadline)
+    etag = await _etag_of(context, source)
+    try:
+        receipt = await propose(
+            context,
+            row,
+            lambda now: SharePart(
+                bucket=row.name,
+                key=key,
+                bucket_epoch=now.epoch,
+                upload=upload_id,
+                number=number,
+                size=size,
+                etag=etag,
+                staged=context.meta.random_id(),
+                source_key=source.info.key,
+                source_version=source.version,
+                source_seen=source.seen,
+                offset=source.range.start,
+            ),
+            deadline=deadline,
+        )
+    except (Conflict, Unavailable) as error:
+        if error.code not in {"meta.source_changed", KEY_ELSEWHERE, "objects.upgrade_under_way"}:
+            raise
+        return None
+    return PartInfo(number=number, size=size, etag=etag, modified_unix_ms=stamp_ms(receipt.stamp), checksum=None)
+
+
 def _says_the_same(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
     """Returns whether a copy changes no header, apart from those of its encryption."""
     return replace(wanted, kms=None) == as_copied(source)
@@ -268,3 +332,12 @@ async def _share(
         modified_unix_ms=stamp_ms(receipt.stamp),
         version=version_name(receipt.count),
     )
+
+
+async def _etag_of(context: Context, source: Reader) -> str:
+    """Reads the range, because clients expect the ETag of a part to be its MD5."""
+    md5, loop = hashlib.md5(usedforsecurity=False), asyncio.get_running_loop()
+    async with aclosing(source.chunks()) as chunks:
+        async for chunk in chunks:
+            await loop.run_in_executor(context.hashing, md5.update, chunk)
+    return md5.hexdigest()

@@ -11,7 +11,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_write, end_write, settle
 from dwd.objects.context import Context, object_info, propose
-from dwd.objects.core.version_names import NULL, version_name
+from dwd.objects.core.names import NULL, version_name
 from dwd.objects.idempotency import first_receipt, once_for
 from dwd.objects.put import shard_precondition
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.meta.core.control.queries import GetUser
-from dwd.objects.access.acl import Acl, Group, is_public
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import Acl, AclSpec, Group, is_public
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.context import Context

@@ -16,7 +16,7 @@ from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.queries import FindCompleted, GetUpload, ListParts
 from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.net.keys.data_keys import new_stream_salt
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
 from dwd.objects.authorisation import bucket_for, visit
@@ -25,11 +25,9 @@ from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
 from dwd.objects.content_checks import require_same_rules, validate_upload, validator_for
 from dwd.objects.context import Context, lock_for, propose
-from dwd.objects.core.checksums import checksum_text, parse_checksum, parse_wanted, wanted_text
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import checksum_text, composite_etag, parse_checksum, parse_wanted, wanted_text
 from dwd.objects.core.headers import decode_headers
-from dwd.objects.core.names import NEW_KEY
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
 from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit

@@ -12,8 +12,7 @@ from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import LockMode
 from dwd.meta.core.control.rows import BucketRow
-from dwd.objects.access.acl import Canned, Grant, Permission, canned_acl
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned, Grant, Permission, canned_acl
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, ObjectRules
 from dwd.objects.access.ownership import Ownership

@@ -11,7 +11,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import changed
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules
 from dwd.objects.access.facts import NOTHING_SAID, Said

@@ -11,7 +11,7 @@ from typing import Protocol
 from dwd.base.policy import Policy
 from dwd.base.replication import Rule
 from dwd.base.versions import Lock, Versioning
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said
 from dwd.objects.access.ownership import Ownership

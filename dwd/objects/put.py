@@ -6,7 +6,7 @@ from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.at_rest import Protection, protect
 from dwd.objects.authorisation import visit
 from dwd.objects.checksum_support import storable
@@ -15,8 +15,7 @@ from dwd.objects.content_checks import validated
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
 from dwd.objects.core.headers import encode_headers, needs_version
-from dwd.objects.core.names import NEW_KEY
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.documents import require_known
 from dwd.objects.encryption import Encryption
 from dwd.objects.idempotency import first_receipt, once_for

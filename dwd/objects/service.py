@@ -5,10 +5,19 @@ What each verb takes and raises stands at its function.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from dwd.base.errors import (
+    AlreadyExists,
+    Conflict,
+    DwError,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+)
 from dwd.objects import (
     attributes,
     bucket_access,
@@ -28,10 +37,27 @@ from dwd.objects import (
 )
 from dwd.objects.access_port import AccessControl
 from dwd.objects.context import Context
-from dwd.objects.telemetry import measured
+from dwd.runtime.observability import tracing
+from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 P = ParamSpec("P")
 R = TypeVar("R")
+_OF_CALLERS = (InvalidArgument, NotFound, AlreadyExists, Conflict, Unauthenticated, PermissionDenied)
+
+_SECONDS = histogram(
+    "dwd.objects.operation.duration",
+    "Time of an operation on objects, by whichever door it came",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
+_ERRORS = counter(
+    "dwd.objects.errors",
+    "Operations on objects that failed through no fault of the caller",
+    "{error}",
+    labels=("operation", "code"),
+    needed_by=Audience.ON_CALL,
+)
 
 
 class AccessService:
@@ -97,3 +123,24 @@ class ObjectService:
         self.abort_upload = measured("abort_upload", multipart.abort_upload, context)
         self.list_parts = measured("list_parts", multipart.list_parts, context)
         self.list_uploads = measured("list_uploads", listing.list_uploads, context)
+
+
+def measured(
+    operation: str, verb: Callable[Concatenate[Context, P], Awaitable[R]], context: Context
+) -> Callable[P, Coroutine[Any, Any, R]]:
+    """Returns the verb bound to its context. Each call is timed, and is a span of its request."""
+    step = f"objects.{operation}"
+
+    async def call(*arguments: P.args, **named: P.kwargs) -> R:
+        began = context.clock.monotonic()
+        try:
+            with tracing.span(step):
+                return await verb(context, *arguments, **named)
+        except DwError as error:
+            if not isinstance(error, _OF_CALLERS):
+                _ERRORS.add(operation=operation, code=error.code)
+            raise
+        finally:
+            _SECONDS.record(context.clock.monotonic() - began, operation=operation)
+
+    return call

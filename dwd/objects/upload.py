@@ -31,12 +31,13 @@ from dwd.meta.core.shard.commands import DropStaged, StageBlocks
 from dwd.objects.context import Context, policy_for, propose
 from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.packing import Packed, Packer
-from dwd.objects.packing_metrics import count_packed
 from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.regions_port import DRAFTED_FIELD
 from dwd.objects.upload_port import Body
 from dwd.runtime.concurrency import first_error
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 
 Ts = TypeVarTuple("Ts")
 A = TypeVar("A")
@@ -46,6 +47,12 @@ STAGE_EVERY_BLOCKS = 32
 """Block rows that a command carries at a time; more than that are staged while the upload goes on."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """Up to here a digest costs less than handing it to another thread."""
+_PLAIN = metrics.counter(
+    "dwd.objects.packed.plain", "Bytes of objects that were compressed or encrypted", "By", needed_by=Audience.PLANNERS
+)
+_STORED = metrics.counter(
+    "dwd.objects.packed.stored", "What became of them, before erasure coding", "By", needed_by=Audience.PLANNERS
+)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -295,3 +302,9 @@ def _holding(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlock:
 def may_have_happened(error: DwError) -> bool:
     """Whether a command that failed with `error` may still take effect: then its blocks must stay."""
     return isinstance(error, OutcomeUnknown) or DRAFTED_FIELD in error.fields
+
+
+def count_packed(plain: int, stored: int) -> None:
+    """Count a block of `plain` bytes that became one of `stored`."""
+    _PLAIN.add(plain)
+    _STORED.add(stored)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption
 from dwd.objects.values import (

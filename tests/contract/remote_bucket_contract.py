@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 import pytest
 
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteReader
 from dwd.objects.values import Checksum, ObjectHeaders, Precondition

@@ -16,8 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.policy import Policy
 from dwd.base.replication import Rule
-from dwd.objects.access.acl import Canned
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.core.encryption_options import (

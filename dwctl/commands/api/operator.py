@@ -15,8 +15,7 @@ from dwctl.files import write_whole
 from dwctl.output import Output, confirm
 from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import revoked, when
+from dwctl.tables import Column, revoked, table, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.escaping import shell_word
 from dwd.base.units import DAY_MS, time_left

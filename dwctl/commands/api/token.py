@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import revoked, when
+from dwctl.tables import Column, revoked, table, when
 from dwd.base.units import time_left
 
 if TYPE_CHECKING:

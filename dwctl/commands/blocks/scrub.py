@@ -9,8 +9,7 @@ import typer
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_bytes, natural
 

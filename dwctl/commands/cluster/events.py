@@ -11,8 +11,7 @@ from dwctl import live_view
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, STATUS_SECONDS, Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.escaping import visible
 from dwd.base.ids import parse_event_name

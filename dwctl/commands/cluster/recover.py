@@ -9,8 +9,7 @@ import typer
 from dwctl.context import learn
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwctl.views.raft_page import epoch_name
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import counted

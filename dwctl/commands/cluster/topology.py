@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import ID_CHARS, Column, table
-from dwctl.text import when
+from dwctl.tables import ID_CHARS, Column, table, when
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:

@@ -18,8 +18,7 @@ from dwctl.jobs import ForcibleJobFlags, follow_job, given, job_arguments, run_j
 from dwctl.output import Output, confirm, print_exact
 from dwctl.plans import PLAN_SECONDS, plan_lines
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
 from dwd.base.formats.signed_reports import FORMS, signature_of
 from dwd.base.frozen import frozen

@@ -14,8 +14,7 @@ from dwctl.runbooks import page
 from dwctl.runbooks.follower import Follower
 from dwctl.runbooks.trial import trial
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import format_duration
 from dwd.base.user_files import read_secret, read_text

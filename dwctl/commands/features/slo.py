@@ -11,8 +11,7 @@ import typer
 from dwctl.files import blaming
 from dwctl.output import Output, print_exact
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_duration, percent_down
 from dwd.base.user_files import read_text

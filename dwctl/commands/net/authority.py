@@ -9,8 +9,7 @@ import typer
 from dwctl.jobs import ForceFlag, WaitFirstJobFlags, run_job
 from dwctl.output import Output, print_line
 from dwctl.session import Client, ContextOption, admin, cluster_status
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwctl.trust import is_certificate_of
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import natural, time_left

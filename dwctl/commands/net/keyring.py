@@ -6,12 +6,11 @@ from typing import Annotated
 
 import typer
 
-from dwctl.compression import CompressionOption, compression_name, parse_compression
+from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 
 app = typer.Typer(no_args_is_help=True)

@@ -6,17 +6,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import node_lines
 from dwctl.commands.objects import bucket_rules, transfer
-from dwctl.compression import CompressionOption, compression_name, parse_compression
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, given, run_job
 from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota, ask_bucket_quota, quota_words
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwctl.views.redundancy import ask_redundancy, redundancy_document, redundancy_lines
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import format_bytes

@@ -8,8 +8,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.units import DAY_SECONDS, format_bytes
 
 if TYPE_CHECKING:

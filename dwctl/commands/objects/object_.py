@@ -15,8 +15,7 @@ from dwctl.commands.objects import object_copy, object_versions
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm, print_bytes
 from dwctl.session import Client, ContextOption, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.escaping import visible
 from dwd.base.limits import CHUNK_BYTES

@@ -8,8 +8,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.escaping import visible
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.quantities import parse_duration

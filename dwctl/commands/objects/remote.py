@@ -10,8 +10,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.remote_keys import find_keys
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.user_files import read_keys
 

@@ -9,8 +9,7 @@ import typer
 from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, given, run_job
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_bytes, format_duration

@@ -9,8 +9,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)

@@ -12,8 +12,7 @@ from dwctl.commands.regions.region_health import health
 from dwctl.jobs import ForcibleJobFlags, given, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:

@@ -13,8 +13,7 @@ import typer
 from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.conflict_keys import original_key
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.escaping import shell_word, visible

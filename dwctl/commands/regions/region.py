@@ -14,8 +14,7 @@ from dwctl.output import Output, confirm
 from dwctl.plans import PLAN_SECONDS
 from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, RegionArgument, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import format_duration
 

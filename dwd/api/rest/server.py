@@ -29,9 +29,8 @@ from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_q
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.api.s3.reply_writer import send
-from dwd.api.s3.service_level import Classes, count_request
 from dwd.api.s3.socket_body import SocketBody
-from dwd.api.s3.telemetry import AccessRecord
+from dwd.api.s3.telemetry import AccessRecord, Classes, count_request
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable

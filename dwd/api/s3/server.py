@@ -38,9 +38,8 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
 from dwd.api.s3.redirects import redirection
 from dwd.api.s3.reply_writer import send
-from dwd.api.s3.service_level import S3_CLASSES, count_request
 from dwd.api.s3.socket_body import SocketBody
-from dwd.api.s3.telemetry import AccessRecord
+from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
@@ -18,8 +18,7 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.stored import stored_by_profile
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
-from dwd.cluster.decommission.core.facts import Facts, GroupFacts
-from dwd.cluster.decommission.ports import Fleet
+from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.view import ControlView
@@ -29,6 +28,20 @@ T = TypeVar("T")
 ASK_SECONDS = 20.0
 ELECTION_SECONDS = 3.0
 ELECTION_POLL_SECONDS = 0.25
+
+
+class Fleet(Protocol):
+    """Raises what calls raise; nodes that do not answer are left out."""
+
+    async def groups(self) -> tuple[GroupFacts, ...]:
+        """Returns every expected group as its leader sees it. An unreported one has no leader or members."""
+        ...
+
+    async def spaces(self) -> Mapping[DeviceId, Space]: ...
+
+    async def troubles(self) -> tuple[str, ...]:
+        """Returns the reasons why the cluster is not healthy, and none while it is."""
+        ...
 
 
 class Survey:

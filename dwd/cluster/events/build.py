@@ -8,8 +8,7 @@ from dwd.base.version import VERSION
 from dwd.blocks.healing.context import HealContext
 from dwd.cluster.events.elections import Elections, Winning
 from dwd.cluster.events.repairs import Repairs
-from dwd.cluster.events.reporter import Reporter
-from dwd.cluster.events.start import Start
+from dwd.cluster.events.reporter import Reporter, Start
 from dwd.meta.client import MetaClient
 
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import hashlib
 from collections.abc import Sequence
 
 from dwd.base.errors import InvalidArgument
@@ -34,6 +35,7 @@ _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
 PARTS_A_PIECE = 50
 """CRCs combined in one piece of work, each of which takes up to 0.1 ms."""
 _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}
+_DIGEST_CHARACTERS = 32
 
 
 def checksum_text(checksum: Checksum | None) -> str:
@@ -96,6 +98,21 @@ def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Ch
         value = int.from_bytes(_raw(text))
         total = value if position == 0 else _shift(kind, total, length) ^ value
     return Checksum(kind=kind, value=base64.b64encode(total.to_bytes(width // 8)).decode())
+
+
+def is_digest(etag: str) -> bool:
+    """Whether it looks like the MD5 of some bytes."""
+    return len(etag) == _DIGEST_CHARACTERS and not set(etag) - set("0123456789abcdef")
+
+
+def composite_etag(parts: Sequence[str]) -> str:
+    """The etag of an object, of its parts': the MD5 of their raw MD5s, then "-" and their number. Empty where one of
+    them is no MD5.
+    """
+    if not all(map(is_digest, parts)):
+        return ""
+    digests = b"".join(map(bytes.fromhex, parts))
+    return f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(parts)}"
 
 
 def _raw(text: str) -> bytes:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import re
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.paths import STAYS_BELOW
 from dwd.base.validation.rules import NO_NUL, UTF8, Rule, form, length, utf8_bytes
+from dwd.base.versions import CURRENT, DISPLACED, LATEST, NULL_VERSION
 
 _ADDRESS = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 _RESERVED_STARTS = ("xn--", "sthree-", "amzn-s3-demo-")
@@ -75,3 +77,21 @@ NEW_KEY = declare(
     )
 )
 """What was stored under other names by an earlier version can still be read and deleted."""
+NULL = "null"
+_STAMP = re.compile(r"[0-9a-f]{16}")
+
+
+def version_name(version: int) -> str:
+    """Clients name a version "null", or by the 16 hex digits of its stamp. Empty where the bucket keeps no versions."""
+    if version == CURRENT:
+        return ""
+    return NULL if version == NULL_VERSION else f"{version:016x}"
+
+
+def parse_version(name: str) -> int:
+    """Raises InvalidArgument objects.invalid_version."""
+    if name == NULL:
+        return NULL_VERSION
+    if _STAMP.fullmatch(name) is None or not LATEST < int(name, 16) < DISPLACED:
+        raise InvalidArgument("objects.invalid_version", "Invalid version id specified", hint="take one of a listing")
+    return int(name, 16)

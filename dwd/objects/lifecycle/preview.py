@@ -15,7 +15,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import GetCursor
 from dwd.objects.core.lifecycle_actions import Calendar, Due, Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from dwd.objects.lifecycle.core.days import calendar_of
 from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, decode_pass
 from dwd.objects.lifecycle.scanner import Page, Scanner

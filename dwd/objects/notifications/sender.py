@@ -7,6 +7,7 @@ So the first deliveries of a key's events are in order, whoever leads the shard.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from http import HTTPStatus
 
 import structlog
@@ -19,12 +20,13 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
-from dwd.objects.notifications.backoff import WebhookDestination
 from dwd.objects.notifications.core.records import ObjectEvent, message
 from dwd.objects.notifications.feed_sender import FeedSender
 from dwd.objects.notifications.outboxes import DROPPED, TOLD
 from dwd.objects.notifications.webhook import Poster, Webhook
+from dwd.runtime.delivery import Destination
 
+PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
 MESSAGE_EVENTS_MAX = 200
 TURN_SECONDS = 5.0
 """The longest turn of one webhook. A slow one gets the rest of its queues in its next turn."""
@@ -41,6 +43,20 @@ Queue = tuple[GroupId, str]
 _FEED = ""
 """Stands for the change feed among the buckets of a shard."""
 _log = structlog.get_logger("dwd.notifying")
+
+
+@dataclass(slots=True, kw_only=True)
+class WebhookDestination(Destination):
+    """A webhook, or one of its queues. The back-off also ends when the remote of the webhook is changed."""
+
+    webhook: Webhook | None = None
+
+    def holds(self, webhook: Webhook | None, now: float) -> bool:
+        return self.pause_seconds > 0 and self.webhook == webhook and now < self.due
+
+    def extend(self, webhook: Webhook | None, now: float) -> None:
+        self.webhook = webhook
+        self.back_off(now, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
 
 
 class Sender:

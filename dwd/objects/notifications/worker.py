@@ -12,9 +12,8 @@ from dwd.base.errors import Corrupt, DwError, NotFound, WrongShard
 from dwd.base.notifications import KIND, Rule, decode_rules
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
-from dwd.objects.notifications.backoff import WebhookDestination
 from dwd.objects.notifications.outboxes import Outboxes
-from dwd.objects.notifications.sender import TURN_SECONDS, Queue, Sender
+from dwd.objects.notifications.sender import TURN_SECONDS, Queue, Sender, WebhookDestination
 from dwd.objects.notifications.webhook import Poster, Webhook
 from dwd.runtime.delivery import start_rounds
 from dwd.runtime.observability.metrics import Audience, counter

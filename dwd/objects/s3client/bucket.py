@@ -11,7 +11,7 @@ import aiohttp
 
 from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
 from dwd.base.numbers import parse_number
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core import answers
 from dwd.objects.s3client.core.address import ServerAddress

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 from dwd.base.errors import Corrupt, InvalidArgument
-from dwd.objects.core.etags import is_digest
+from dwd.objects.core.checksums import is_digest
 from dwd.objects.s3client.core.answers import malformed
 from dwd.objects.s3client.ports import KnowsMd5
 from dwd.objects.upload_port import Body

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB
+from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import Objects
-from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
 from dwd.objects.transfer.own_bucket import TRANSFER, OwnBucket
-from dwd.objects.transfer.prefix_view import PrefixView
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.upload_port import Body
+from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.pacing import TokenBucket
 
 CALL_SECONDS = 20.0
@@ -79,3 +83,59 @@ class BucketOpener:
         if not bytes_per_second:
             return None
         return TokenBucket(self.clock, rate=bytes_per_second, burst=max(bytes_per_second, MIB))
+
+
+class PrefixView:
+    """Implements `dwd.objects.s3client.ports.RemoteBucket`. The key that is `root` itself would be empty, and is left
+    out.
+    """
+
+    def __init__(self, whole: RemoteBucket, root: str) -> None:
+        self.name = whole.name
+        self._whole = whole
+        self._root = root
+
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        async with aclosing(self._whole.pages(prefix=self._root + prefix, after=self._root + after)) as pages:
+            async for page in pages:
+                yield tuple(map(self._inside, page))
+
+    async def find(self, key: str) -> RemoteObject | None:
+        found = await self._whole.find(self._root + key)
+        return None if found is None else self._inside(found)
+
+    async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        return await self._whole.first_part_bytes(self._root + key, etag=etag)
+
+    async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:
+        """The reader's `info` has the whole key."""
+        return await self._whole.open(self._root + key, etag=etag, wanted=wanted)
+
+    async def put(
+        self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        return await self._whole.put(self._root + key, body, headers=headers, precondition=precondition)
+
+    async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
+        left = await self._whole.delete([replace(one, key=self._root + one.key) for one in objects])
+        return tuple(replace(one, key=one.key.removeprefix(self._root)) for one in left)
+
+    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+        return await self._whole.begin_upload(self._root + key, headers=headers)
+
+    async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
+        return await self._whole.put_part(self._root + key, upload, number, body)
+
+    async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
+        return await self._whole.parts(self._root + key, upload)
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        return await self._whole.complete_upload(self._root + key, upload, parts, precondition=precondition)
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        await self._whole.abort_upload(self._root + key, upload)
+
+    def _inside(self, one: RemoteObject) -> RemoteObject:
+        return replace(one, key=one.key.removeprefix(self._root))

@@ -16,12 +16,12 @@ from contextlib import aclosing, asynccontextmanager
 
 from dwd.base.errors import Conflict, Corrupt, NotFound
 from dwd.base.units import GIB
-from dwd.objects.core.etags import composite_etag, is_digest
+from dwd.objects.core.checksums import composite_etag, is_digest
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import copied_headers
-from dwd.objects.transfer.core.open_upload import OpenUpload
 from dwd.objects.transfer.core.part_sizes import cut, etag_part_count, fits_part_count, own_part_bytes
+from dwd.objects.transfer.core.progress import OpenUpload
 from dwd.objects.values import Checksum, CompletedPart, Precondition
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.files import Buffer

@@ -21,7 +21,7 @@ from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
-from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status, encode_status
+from dwd.objects.transfer.core.progress import MirrorStatus, decode_status, encode_status
 from dwd.objects.transfer.lookup import first_page
 from dwd.objects.transfer.pruner import prune
 from dwd.objects.transfer.size_estimate import count_some

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.view import ControlView
-from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status
+from dwd.objects.transfer.core.progress import MirrorStatus, decode_status
 from dwd.objects.transfer.mirror_job import NAME, MirrorSpec, read_spec
 
 

@@ -18,8 +18,7 @@ from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
-from dwd.objects.transfer.core.open_upload import OpenUpload
-from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, encode
+from dwd.objects.transfer.core.progress import FailedObject, OpenUpload, SweepProgress, encode
 from dwd.objects.transfer.lookup import first_page, matches
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSee
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.strong.commands import DropDraft
 from dwd.meta.core.shard.strong.rows import Fate
-from dwd.objects.origins import origin_for
+from dwd.objects.context import origin_for
 from dwd.objects.regions_port import DRAFTED_FIELD, Change
 from dwd.regions.strong.core import decrees
 from dwd.regions.strong.core.decrees import Motion

@@ -14,7 +14,7 @@ from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.regions.conflicts.inbox import id_of
 from tests.fakes.regions import USER

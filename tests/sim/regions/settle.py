@@ -16,7 +16,7 @@ from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
 from dwd.meta.core.shard.replication.commands import SettleDebts
 from dwd.meta.core.shard.replication.rows import Debt, Slot
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from dwd.objects.documents import keep_document
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.send_queues import PARKED_MS

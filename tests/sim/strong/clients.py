@@ -11,7 +11,7 @@ from functools import partial
 
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown, Unavailable
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import composite_etag
 from dwd.objects.values import CompletedPart, CopySource, ListRequest, ObjectHeaders, Precondition
 from tests.fakes.regions import BUCKET, USER
 from tests.fakes.virtual_time import SeededRng

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from dwctl.dev.commands import supervision_of
 from dwctl.dev.layout import DevFolder, Supervision, free_ports, load_plan, make_plan
-from dwctl.dev.slots import supervision_of
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 

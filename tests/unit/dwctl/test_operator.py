@@ -212,7 +212,7 @@ def test_context_show_tells_who_one_is_and_what_is_wrong(
         yield node
 
     monkeypatch.setenv("DWCTL_CLUSTER", str(context.path))
-    monkeypatch.setattr("dwctl.login.connected", connected)
+    monkeypatch.setattr("dwctl.commands.context.connected", connected)
     told = dwctl("context", "show", "--json").document
     assert (told["operator"], told["role"], round(told["days_left"])) == ("ann", "backup", 9)
     node.answers["WhoAmI"] = Unavailable("dwctl.no_node_answers", "no node answers")

@@ -20,7 +20,7 @@ from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, ListObjects, ListVersions
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.versions import NEWEST
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from tests.fakes.meta_group import Group
 from tests.unit.meta.test_many_shards import KEYS, STARTS, Shards
 

@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import asdict
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.cluster.settings.changes import VERSION_MAX, IfVersionOption, ReasonOption, change_settings, subject
-from dwctl.commands.cluster.settings.explanation import explanation_lines
+from dwctl.commands.cluster.settings.changes import (
+    NODES_NAMED,
+    VERSION_MAX,
+    IfVersionOption,
+    ReasonOption,
+    change_settings,
+    node_lines,
+    subject,
+)
 from dwctl.jobs import DryRunFlag
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.units import counted
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import settings_pb2
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -165,6 +176,30 @@ def rollback(
     change_settings(client, sink, request, question="Roll back?", dry_run=dry_run, yes=yes)
 
 
+def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
+    """Yields the lines for people."""
+    setting = found.setting
+    yield f"{subject(setting.name, setting.scope)} is {setting.value}"
+    yield f"  {found.affects}"
+    yield f"from       {_source(setting.source, found.tier)}"
+    if found.overridden:
+        yield "overrides  " + ", ".join(f"{one.value} of {_source(one.source, found.tier)}" for one in found.overridden)
+    if found.own_values:
+        named = [f"{one.value} for {one.scope}" for one in found.own_values[:NODES_NAMED]]
+        more = len(found.own_values) - len(named)
+        yield f"except     {', '.join(named)}" + (f", and {more} more" if more else "")
+    yield f"since      {_since(found)}"
+    if found.since_reason:
+        yield f"reason     {found.since_reason}"
+    yield f"takes      {found.allowed}" + (f"; also for one {found.per}" if found.per else "")
+    if found.ineffective:
+        yield f"no effect  {found.ineffective}"
+    behind = [one for one in found.nodes if one.state != "current"]
+    sure = f"{len(found.nodes) - len(behind)} of {counted(len(found.nodes), 'node')}"
+    yield f"in effect  {'not everywhere' if behind else 'yes'}: confirmed by {sure}"
+    yield from node_lines(behind)
+
+
 def _pairs(words: list[str]) -> list[tuple[str, str]]:
     match words:
         case [name, value] if "=" not in name:
@@ -174,3 +209,13 @@ def _pairs(words: list[str]) -> list[tuple[str, str]]:
         case _:
             hint = "write SETTING VALUE, or SETTING=VALUE for each; put a value with spaces into quotes"
             raise InvalidArgument("settings.no_value", "each setting needs one value", hint=hint)
+
+
+def _source(source: str, tier: str) -> str:
+    return {"default": "the default", "tier": f"the tier {tier}"}.get(source, f"the {source}")
+
+
+def _since(found: settings_pb2.SettingExplanation) -> str:
+    if found.since_version:
+        return f"{when(found.since_unix_ms)}, version {found.since_version}, by {found.since_by}"
+    return when(found.since_unix_ms) if found.since_unix_ms else "as far back as the history goes"

@@ -1,4 +1,4 @@
-"""dwctl shard list, show, hot and history."""
+"""dwctl shard list, show, hot, history and forecast."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
-from dwd.base.units import format_bytes, natural
+from dwctl.tables import Column, Table, table, when
+from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import shards_pb2
@@ -23,6 +22,7 @@ AnyShardArgument = Annotated[int | None, typer.Argument(min=1, max=GROUP_MAX, he
 RATE_LEAST = 0.1
 """A table shows no smaller rate than this, other than 0."""
 SHARD = Column(name="shard", is_number=True)
+CHECKS_SHOWN = 10
 
 
 @app.command("list", epilog="Example: dwctl shard list")
@@ -98,6 +98,22 @@ def rate(figure: float) -> str:
     return f"{figure:,.0f}" if figure >= 10 or figure < RATE_LEAST / 2 else f"{figure:.1f}"
 
 
+@app.command(epilog="Example: dwctl shard forecast; dwctl shard forecast 1")
+def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> None:
+    """Forecast the operations a second of the shards. For one shard, also compare past forecasts with what came."""
+    found = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
+    if not found.shards:
+        sink.value(as_document(found), f"no forecast yet: the first one comes within {found.window_seconds} s")
+        return
+    acts = "splits before it" if found.mode == "predictive" else "does not act on forecasts"
+    lines = (
+        f"The limit is {found.limit:,.0f} operations a second. The {found.mode} mode {acts}.",
+        f"A shard whose forecasts were more than {found.error_max:.0%} off is not split by them.",
+    )
+    checks = found.shards[0].checks[-CHECKS_SHOWN:]
+    sink.page(lines, [_forecasts(found), *([_checks(checks)] if checks else [])], as_document(found))
+
+
 def _row(one: shards_pb2.ShardInfo) -> tuple[str, ...]:
     figures = (
         f"{one.objects:,}",
@@ -141,3 +157,25 @@ def _decision(one: shards_pb2.ShardDecision) -> Iterator[str]:
     yield f"  seen: {one.seen}"
     yield from (f"  considered: {remark}" for remark in one.considered)
     yield f"  chosen: {one.chosen}" + (f" (job {one.job})" if one.job else "")
+
+
+def _forecasts(found: shards_pb2.ForecastShardsReply) -> Table:
+    horizon = format_duration(len(found.shards[0].ahead) * found.window_seconds)
+    figures = (Column(name=name, is_number=True) for name in ("ops/s", f"in {horizon}", "limit in", "past error"))
+    rows = (
+        (
+            str(one.shard),
+            rate(one.operations),
+            rate(one.ahead[-1]),
+            format_duration(one.limit_in_seconds) if one.HasField("limit_in_seconds") else "-",
+            f"{one.error:.0%}" if one.HasField("error") else "-",
+            one.state,
+        )
+        for one in found.shards
+    )
+    return table("forecasts", (SHARD, *figures, Column(name="state", is_state=True)), rows)
+
+
+def _checks(checks: list[shards_pb2.ForecastCheck]) -> Table:
+    columns = ("when", Column(name="was forecast", is_number=True), Column(name="came", is_number=True))
+    return table("checks", columns, ((when(one.unix_ms), rate(one.forecast), rate(one.actual)) for one in checks))

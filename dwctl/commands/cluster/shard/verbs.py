@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import typer
 
-from dwctl.commands.cluster.shard import changes, forecast, mode, status
+from dwctl.commands.cluster.shard import changes, mode, status
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(status.app)
-app.add_typer(forecast.app)
 app.add_typer(changes.app)
 app.add_typer(mode.app, name="mode", help="When the cluster splits, merges and moves shards by itself.")

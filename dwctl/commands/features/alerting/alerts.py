@@ -12,8 +12,7 @@ from dwctl.commands.features.alerting.outbox import STALE, deliveries_table
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.escaping import visible
 from dwd.base.instants import parse_since
 from dwd.base.units import counted, format_duration

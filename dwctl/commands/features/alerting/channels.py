@@ -10,8 +10,7 @@ from dwctl.commands.objects.remote import AuthorityOption, read_authority
 from dwctl.output import Output, confirm
 from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration

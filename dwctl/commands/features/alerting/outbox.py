@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.units import counted, first_few
 
 if TYPE_CHECKING:

@@ -9,8 +9,7 @@ import typer
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.instants import interpretation, parse_time
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_instant

@@ -12,8 +12,7 @@ from dwctl import live_view
 from dwctl.commands.features.audit import filters
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import DwError, NotFound
 from dwd.base.escaping import visible
 from dwd.base.units import format_instant

@@ -12,8 +12,7 @@ from dwctl.commands.features.audit.records import STALE
 from dwctl.files import blaming
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
 

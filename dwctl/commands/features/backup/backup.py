@@ -13,8 +13,7 @@ from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, so
 from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
 
 app = typer.Typer(no_args_is_help=True)

@@ -16,8 +16,7 @@ from typing import NamedTuple, TypeVar
 
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
-from dwctl.tables import table
-from dwctl.text import when
+from dwctl.tables import table, when
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.escaping import visible
 from dwd.base.ids import stamp_ms

@@ -10,8 +10,7 @@ import typer
 from dwctl.jobs import WaitFlag, concluded, follow_job, start_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate

@@ -11,8 +11,7 @@ import typer
 from dwctl.files import blaming
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.exits import Exit
 from dwd.base.user_files import read_keys
 

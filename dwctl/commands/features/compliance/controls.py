@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.features.compliance.period import FromOption, ToOption, period
+from dwctl.credentials import now_unix_ms
 from dwctl.files import blaming, replacing
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.compliance import Framework, State, state_words
 from dwd.base.formats.signed_reports import FORMS
+from dwd.base.instants import parse_span
 from dwd.base.units import counted, percent_down, time_left
 
 if TYPE_CHECKING:
@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 app = typer.Typer()
 REPORT_SECONDS = 180.0
 BucketOption = Annotated[str, typer.Option(help="One bucket, in place of wherever the framework is enabled.")]
+FromOption = Annotated[
+    str, typer.Option("--from", help="Like 2026-01-01, 2026-01-01T22:00Z or 30d; default: 90 days before the end.")
+]
+ToOption = Annotated[str, typer.Option("--to", help="Written as --from is, and a day counts whole; default: now.")]
 
 
 @app.command(epilog="Example: dwctl compliance controls hipaa --checked; dwctl compliance controls iso27001 A.8.13")
@@ -93,6 +97,11 @@ def report(
     tables = [_period_table(found.assessment), *filter(lambda one: one.rows, [_exceptions_table(found.assessment)])]
     lines = [*_heading(found), *(f"wrote {path}" for path in files)]
     sink.page(lines, tables if sink.as_json or not files else (), as_document(found))
+
+
+def period(since: str, until: str) -> dict[str, int]:
+    """Returns the fields of a request. Raises InvalidArgument."""
+    return parse_span(since, until, now_unix_ms())
 
 
 def _is_named(control: pb.Control, paragraph: str) -> bool:

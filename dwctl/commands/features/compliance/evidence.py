@@ -10,11 +10,11 @@ from typing import IO, Annotated, Any
 import typer
 
 from dwctl.commands.features.audit.verify import pinned_key
-from dwctl.commands.features.compliance.period import FromOption, ToOption, period
+from dwctl.commands.features.compliance.controls import FromOption, ToOption, period
 from dwctl.files import blaming, replacing
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin
-from dwctl.text import when
+from dwctl.tables import when
 from dwd.base.errors import Corrupt
 from dwd.base.escaping import shell_word
 from dwd.base.formats.compliance import Framework

@@ -10,8 +10,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import Framework, State
 from dwd.base.units import counted, format_period

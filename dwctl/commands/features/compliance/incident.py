@@ -9,8 +9,7 @@ import typer
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.instants import parse_time
 
 if TYPE_CHECKING:

@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, first_few

@@ -9,8 +9,7 @@ import typer
 from dwctl.commands.features.intrusion.attacks import SECONDS_MAX, Target
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 

@@ -10,8 +10,7 @@ from dwctl.commands.features.audit.filters import Since
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwd.base.instants import parse_since
 from dwd.base.units import counted, format_duration, time_left
 

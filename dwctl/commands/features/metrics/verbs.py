@@ -12,9 +12,8 @@ from dwctl.commands.features.metrics.figures import exact, figure, step_for
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table
+from dwctl.tables import Column, Table, table, when
 from dwctl.terminal import has_colours, width_of
-from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since

@@ -8,8 +8,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.units import first_few, format_bytes, format_duration
 
 if TYPE_CHECKING:

@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.errors import Conflict, InvalidArgument
 
 if TYPE_CHECKING:

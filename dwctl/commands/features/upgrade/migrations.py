@@ -9,8 +9,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import ContextOption, as_document
-from dwctl.tables import Column, Table, table
-from dwctl.text import when
+from dwctl.tables import Column, Table, table, when
 from dwctl.upgrades.discovery import upgrade_client
 from dwd.base.errors import DwError
 from dwd.base.units import counted, format_duration

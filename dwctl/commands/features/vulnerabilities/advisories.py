@@ -13,8 +13,7 @@ from dwctl.commands.features.vulnerabilities.findings import Row, exit_by, findi
 from dwctl.commands.features.vulnerabilities.scan import NvdOption
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
-from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.tables import Column, table, when
 from dwd.base.escaping import shell_word
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
 from dwd.base.units import first_few

@@ -21,7 +21,7 @@ from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, SurveyFailures, SurveyKey
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.net.rpc.guard import peer_of
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from dwd.pb.admin.v1 import geo_pb2 as pb
 from dwd.pb.admin.v1 import geo_pb2_grpc
 from dwd.regions.membership.config_paxos import STEP_SECONDS

@@ -16,8 +16,7 @@ from dwd.blocks.reader import locations
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.context import require_object
-from dwd.objects.core.names import KEY
-from dwd.objects.core.version_names import parse_version
+from dwd.objects.core.names import KEY, parse_version
 from dwd.pb.admin.v1 import placement_pb2 as pb
 from dwd.pb.admin.v1 import placement_pb2_grpc
 

@@ -1,24 +1,42 @@
-"""What the batches share: the keys that a request names, and work on a few of them at a time."""
+"""Gets or deletes many blobs in one request, a few at a time."""
 
 from __future__ import annotations
 
 import asyncio
+import base64
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
+from contextlib import aclosing
 from typing import Annotated, Any, TypeVar
 
 from pydantic import Field
 
-from dwd.api.rest.core.models import Document, Problem, RequestBody
-from dwd.api.rest.core.problems import problem_of
-from dwd.api.rest.exchange import Exchange
-from dwd.base.errors import DwError
-from dwd.base.units import MIB
+from dwd.api.rest.blobs.metadata import BUCKET, IDEMPOTENCY_KEY, LIST_PATH, Blob, blob_of
+from dwd.api.rest.core.models import Document, Problem, RequestBody, json_content, schemas_of
+from dwd.api.rest.core.operations import BLOBS, JSON_LINES, TEXT, Answer, Content, Operation
+from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Exchange, json_reply
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.units import KIB, MIB
+from dwd.net.middleware.request import Effect
+from dwd.objects.access.token_scopes import Need, roles_for
+from dwd.objects.core.names import KEY
+from dwd.runtime.budget import LEND_SECONDS
+from dwd.runtime.files import Buffer
 
 KEYS_MAX = 1_000
 BODY_BYTES_MAX = 2 * MIB
 """A thousand of the longest keys take half of it: clients that escape what is not ASCII write more bytes."""
 
 Result = TypeVar("Result")
+GETS_AT_ONCE = 8
+BLOB_BYTES_MAX = 256 * KIB
+"""Larger blobs are read one by one, as streams."""
+WINDOW_BYTES = GETS_AT_ONCE * BLOB_BYTES_MAX * 8 // 3
+"""What a window takes: base64 makes 4 bytes of 3, and stands in the documents and in their lines."""
+DELETES_AT_ONCE = 32
+"""Each is a command of its own in the log, and they share its batches."""
 
 
 class Keys(RequestBody):
@@ -34,6 +52,24 @@ class Failure(Document):
     problem: Problem
 
 
+class WholeBlob(Document):
+    """A line of the answer: a blob with its bytes."""
+
+    key: str
+    blob: Blob
+    content_type: str
+    metadata: dict[str, str]
+    content: str
+    """Its bytes in base64."""
+
+
+class Deleted(Document):
+    """Keys of which there is no blob now, and those that could not be deleted."""
+
+    deleted: list[str]
+    failed: list[Failure]
+
+
 async def windows(
     keys: Sequence[str], size: int, work: Callable[[str], Coroutine[Any, Any, Result]]
 ) -> AsyncGenerator[list[Result], None]:
@@ -47,3 +83,119 @@ async def windows(
 def failure(exchange: Exchange, key: str, error: DwError) -> Failure:
     problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
     return Failure(key=key, problem=Problem(**problem))
+
+
+GET = Operation(
+    name="get_blobs",
+    method="POST",
+    path=Template(f"{LIST_PATH}:get"),
+    tag=BLOBS,
+    summary="Read many small blobs",
+    description=f"Each has at most {BLOB_BYTES_MAX // KIB} KiB. The answer is a stream of JSON documents, one a line,"
+    " in the order of the keys: a `WholeBlob`, or a `Failure` for what could not be read.",
+    parameters=(BUCKET,),
+    body=json_content(Keys, {"keys": ["2026/cat.jpg", "2026/dog.jpg"]}),
+    answers={200: Answer("A line for each key.", Content(media_type=JSON_LINES, schema=TEXT))},
+    roles=roles_for(Need.READ),
+    schemas=schemas_of(Keys, WholeBlob, Failure),
+)
+
+
+async def handle_get(exchange: Exchange) -> Reply:
+    """Answers with a line for each blob, in the order of the keys."""
+    bucket = exchange.head.bucket
+    exchange.require_reach(Need.READ, bucket)
+    keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
+    # Whether the caller may read is asked for each key.
+    await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
+    lines = _lines(exchange, bucket, keys)
+    await anext(lines)
+    return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
+
+
+DELETE = Operation(
+    name="delete_blobs",
+    method="POST",
+    path=Template(f"{LIST_PATH}:delete"),
+    tag=BLOBS,
+    summary="Delete many blobs",
+    parameters=(BUCKET, IDEMPOTENCY_KEY),
+    body=json_content(Keys, {"keys": ["2026/cat.jpg", "2026/dog.jpg"]}),
+    answers={
+        200: Answer(
+            "What became of each.", json_content(Deleted, {"deleted": ["2026/cat.jpg", "2026/dog.jpg"], "failed": []})
+        )
+    },
+    roles=roles_for(Need.WRITE),
+    schemas=schemas_of(Keys, Deleted),
+)
+
+
+async def handle_delete(exchange: Exchange) -> Reply:
+    """Deletes up to a thousand blobs. Each succeeds or fails by itself."""
+    bucket, idempotency_key = exchange.head.bucket, exchange.idempotency_key()
+    exchange.require_reach(Need.WRITE, bucket)
+    keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
+    # Whether the caller may delete is asked for each key.
+    await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
+
+    async def delete(key: str) -> str | Failure:
+        try:
+            async with exchange.part(Effect.DELETE, key):
+                exchange.require(Need.WRITE, bucket, key)
+                KEY.check(key)
+                await exchange.objects.delete(
+                    exchange.caller, bucket, key, idempotency_key=idempotency_key, deadline=exchange.deadline()
+                )
+        except DwError as error:
+            return failure(exchange, key, error)
+        return key
+
+    found = [result async for window in windows(keys, DELETES_AT_ONCE, delete) for result in window]
+    document = Deleted(
+        deleted=[one for one in found if isinstance(one, str)],
+        failed=[one for one in found if isinstance(one, Failure)],
+    )
+    return json_reply(document.model_dump())
+
+
+async def _lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
+    """An empty piece once the first window of blobs is at hand, then a piece for each. A window keeps its room until
+    the client has taken it: where that takes long, the room is lent to others.
+    """
+    room = exchange.context.filling
+    async with aclosing(windows(keys, GETS_AT_ONCE, lambda key: _read(exchange, bucket, key))) as reading:
+        for start in range(0, len(keys), GETS_AT_ONCE):
+            async with room.holding(
+                WINDOW_BYTES, deadline=exchange.deadline(), line=exchange.request_id, lend_after=LEND_SECONDS
+            ):
+                piece = b"".join([encode(one.model_dump()) + b"\n" for one in await anext(reading)])
+                if not start:
+                    yield b""
+                yield piece
+                del piece
+
+
+async def _read(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failure:
+    try:
+        async with exchange.part(Effect.READ, key):
+            exchange.require(Need.READ, bucket, key)
+            KEY.check(key)
+            reader = await exchange.objects.open(exchange.caller, bucket, key, deadline=exchange.deadline())
+        if reader.info.size > BLOB_BYTES_MAX:
+            raise InvalidArgument(
+                "rest.too_large_for_batch",
+                f"the blob has {reader.info.size} bytes, a batch carries such of {BLOB_BYTES_MAX}",
+                hint="read it by itself, as a stream",
+            )
+        content = b"".join([bytes(chunk) async for chunk in reader.chunks()])
+    except DwError as error:
+        return failure(exchange, key, error)
+    headers = reader.info.headers
+    return WholeBlob(
+        key=key,
+        blob=blob_of(reader.info),
+        content_type=headers.content_type,
+        metadata=dict(headers.user),
+        content=base64.b64encode(content).decode(),
+    )

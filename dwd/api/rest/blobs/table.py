@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs import batch_delete, batch_get, buckets, delete, get, page, put
+from dwd.api.rest.blobs import batches, buckets, delete, get, page, put
 from dwd.api.rest.exchange import Endpoint
 from dwd.net.middleware.request import Effect
 
@@ -12,8 +12,8 @@ ENDPOINTS = (
     Endpoint(operation=buckets.DELETE, handle=buckets.handle_delete, effect=Effect.POLICY),
     Endpoint(operation=page.OPERATION, handle=page.handle, effect=Effect.LIST),
     # Each blob of a batch is a request of its own.
-    Endpoint(operation=batch_get.OPERATION, handle=batch_get.handle, effect=Effect.LOOK),
-    Endpoint(operation=batch_delete.OPERATION, handle=batch_delete.handle, effect=Effect.LOOK),
+    Endpoint(operation=batches.GET, handle=batches.handle_get, effect=Effect.LOOK),
+    Endpoint(operation=batches.DELETE, handle=batches.handle_delete, effect=Effect.LOOK),
     Endpoint(operation=get.OPERATION, handle=get.handle, effect=Effect.READ),
     Endpoint(operation=get.HEAD, handle=get.handle_head, effect=Effect.READ),
     Endpoint(operation=put.OPERATION, handle=put.handle, effect=Effect.WRITE),

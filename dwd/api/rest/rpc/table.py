@@ -1,19 +1,20 @@
 """The admin API's methods as operations: one for each that its `.proto` gives a place with `google.api.http`.
 
 The servicers are those that gRPC serves, and `dwd.api.plugins.access` says who may call what, as there.
+Source: google/api/http.proto: what the path does not name comes in the body, or in the query where there is none.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import aclosing
 from typing import Any
 
 from google.api import annotations_pb2
-from google.protobuf import message_factory
-from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf import json_format, message_factory
+from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 from google.protobuf.message import Message
 
 from dwd.api.admin.rpc.handlers import implementation
@@ -27,19 +28,24 @@ from dwd.api.rest.core.problems import encode, problem_of
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler
 from dwd.api.rest.rpc.examples import EXAMPLES
-from dwd.api.rest.rpc.requests import BODY_BYTES_MAX, read_body, read_path, read_query
 from dwd.api.rest.rpc.schemas import comment, field_schema, reference, schemas
 from dwd.api.s3.exchange import Reply
 from dwd.base.documents import as_document, field_value
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.units import KIB
+from dwd.base.validation.json_read import Json
 from dwd.base.work import Work
 from dwd.net.middleware.current import serving
 from dwd.net.rpc.guard import calling
+from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.runtime.files import Buffer
 from dwd.runtime.turns import in_turns
 
 _WORDS = re.compile(r"[A-Z][a-z]*")
 ITEMS_A_PIECE = 50
+BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
+"""The largest carries a document in base64, to be tried by the rules of a bucket."""
+_TRUTH = {"true": True, "false": False}
 
 
 def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
@@ -87,6 +93,35 @@ def encoded(message: Message) -> Work[bytes]:
             value = _json(field_value(message, field))
         fields.append(f"{_json(field.name)}:{value}")
     return f"{{{','.join(fields)}}}".encode()
+
+
+def read_body(message: Message, found: dict[str, Json]) -> None:
+    """Raises InvalidArgument rest.bad_body."""
+    _fill(message, found, "rest.bad_body", "the body")
+
+
+def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
+    """Raises InvalidArgument rest.bad_query."""
+    found: dict[str, Any] = {}
+    for name, text in pairs:
+        field = message.DESCRIPTOR.fields_by_name[name]
+        value = _TRUTH.get(text, text) if field.type == FieldDescriptor.TYPE_BOOL else text
+        if field.is_repeated:
+            found.setdefault(name, []).append(value)
+        else:
+            found[name] = value
+    _fill(message, found, "rest.bad_query", "the query")
+
+
+def read_path(message: Message, variables: Mapping[str, str]) -> None:
+    """Raises InvalidArgument rest.bad_path, also where the body names something else."""
+    for name, text in variables.items():
+        given = getattr(message, name)
+        if given and str(given) != text:
+            raise InvalidArgument(
+                "rest.bad_path", f"path and body differ in {name}", hint="leave out of the body what the path names"
+            )
+    _fill(message, dict(variables), "rest.bad_path", "the path")
 
 
 def _rule(method: MethodDescriptor) -> Any:
@@ -194,3 +229,10 @@ async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> 
 
 def _json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+
+
+def _fill(message: Message, document: dict[str, Any], code: str, what: str) -> None:
+    try:
+        json_format.ParseDict(document, message)
+    except (json_format.Error, ValueError) as error:
+        raise InvalidArgument(code, f"{what} is not as declared: {str(error)[:500]}") from None

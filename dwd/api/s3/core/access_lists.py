@@ -12,8 +12,7 @@ from dwd.api.s3.core.documents import owner as owner_element
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work
-from dwd.objects.access.acl import GRANTS_MAX, Acl, Canned, Grant, Group, Permission
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import GRANTS_MAX, Acl, AclSpec, Canned, Grant, Group, Permission
 from dwd.objects.s3protocol.xml_read import Element, children, parse_document, text_of, texts_of
 from dwd.objects.s3protocol.xml_write import document, element
 

@@ -1,21 +1,22 @@
 """Listings of objects, v1 and v2: what was asked, and the document of a page.
 
 Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is percent-encoded but for its slashes.
+Source: AWS ListBuckets. The regions of buckets are told to those who ask for a page, a prefix or a region.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, owner
-from dwd.api.s3.core.parameters import page_limit, wants_url_encoding
+from dwd.api.s3.core.parameters import bucket_limit, page_limit, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element, restore_element
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.encoding import encode
 from dwd.objects.s3protocol.xml_write import document, element, escape, rows
-from dwd.objects.values import ListPage, ListRequest, ObjectInfo
+from dwd.objects.values import BucketInfo, ListPage, ListRequest, ObjectInfo
 
 
 @frozen
@@ -30,6 +31,18 @@ class ListQuery:
     token: str | None
     """None where the request names none."""
     start_after: str
+
+
+@frozen
+class BucketsQuery:
+    """`region` is told with each bucket; empty: it is not."""
+
+    prefix: str
+    after: str
+    limit: int
+    region: str
+    elsewhere: bool
+    """Buckets of another region are asked for: there are none here."""
 
 
 def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> ListQuery:
@@ -83,6 +96,39 @@ def name_writer(*, url_encoded: bool) -> Callable[[str], str]:
 
 def prefixes(found: tuple[str, ...], text: Callable[[str], str]) -> Iterator[str]:
     return (f"<CommonPrefixes><Prefix>{text(prefix)}</Prefix></CommonPrefixes>" for prefix in found)
+
+
+def read_buckets_query(query: Mapping[str, str], region: str) -> BucketsQuery:
+    """Raises InvalidArgument s3.invalid_argument."""
+    token = query.get("continuation-token", "")
+    asked = {"max-buckets", "continuation-token", "prefix", "bucket-region"} & query.keys()
+    return BucketsQuery(
+        prefix=query.get("prefix", ""),
+        after=decode_token(token) if token else "",
+        limit=bucket_limit(query),
+        region=region if asked else "",
+        elsewhere=query.get("bucket-region", region) not in {"", region},
+    )
+
+
+def buckets_document(query: BucketsQuery, buckets: Sequence[BucketInfo], user: str) -> Work[bytes]:
+    """ListAllMyBucketsResult: of all that `user` has, those asked for."""
+    found = sorted(
+        (one for one in buckets if one.name > query.after and one.name.startswith(query.prefix)),
+        key=lambda one: one.name,
+    )
+    page = [] if query.elsewhere else found[: query.limit]
+    region = element("BucketRegion", query.region) if query.region else ""
+    shown = yield from rows(
+        f"<Bucket>{element('Name', one.name)}{element('CreationDate', iso_date(one.created_unix_ms))}{region}</Bucket>"
+        for one in page
+    )
+    content = [owner(user), f"<Buckets>{''.join(shown)}</Buckets>"]
+    if len(page) < len(found) and page:
+        content.append(element("ContinuationToken", encode_token(page[-1].name)))
+    if query.prefix:
+        content.append(element("Prefix", query.prefix))
+    return document("ListAllMyBucketsResult", *content)
 
 
 def _position_v1(query: ListQuery, page: ListPage, text: Callable[[str], str]) -> list[str]:

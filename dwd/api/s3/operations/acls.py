@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.api.s3.core.access_lists import DOCUMENT_BYTES_MAX, acl_document, read_acl_document, read_acl_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import InvalidArgument
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec
 from dwd.runtime.turns import in_turns
 
 

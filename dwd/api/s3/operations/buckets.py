@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.bucket_access import ownership_of_headers
-from dwd.api.s3.core.bucket_list import buckets_document, read_buckets_query
+from dwd.api.s3.core.listing import buckets_document, read_buckets_query
 from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, encode_tags, tags_of
 from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply, xml_reply
 from dwd.api.s3.operations.bucket_documents import TAGGING, TAGGING_BYTES_MAX
@@ -12,8 +12,7 @@ from dwd.base.errors import AlreadyExists, InvalidArgument
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.meta.core.control.documents import OBJECT_LOCK
-from dwd.objects.access.acl import Canned
-from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.runtime.turns import in_turns

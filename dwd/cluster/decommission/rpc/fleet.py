@@ -22,7 +22,7 @@ SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
 
 
 class GrpcFleet:
-    """`dwd.cluster.decommission.ports.Fleet`. Groups are asked of this node, over the wire as of any other."""
+    """`dwd.cluster.decommission.gather.Fleet`. Groups are asked of this node, over the wire as of any other."""
 
     def __init__(self, node: NodeId, channels: Channels, view: ControlView) -> None:
         self._node = node

@@ -11,7 +11,7 @@ from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.notifications import Event
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.meta.core.shard.outbox.rows import Details
-from dwd.objects.core.version_names import version_name
+from dwd.objects.core.names import version_name
 from dwd.objects.s3protocol.dates import iso_date
 
 SERVICE = "s3.amazonaws.com"

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlencode
 
 from dwd.base.errors import Conflict
 from dwd.base.numbers import parse_number
-from dwd.objects.core.etags import is_digest
+from dwd.objects.core.checksums import is_digest
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.answers import malformed, unquoted
 from dwd.objects.s3client.ports import RemoteObject

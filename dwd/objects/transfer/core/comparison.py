@@ -14,7 +14,7 @@ from dataclasses import replace
 from enum import Enum
 
 from dwd.base.numbers import parse_number
-from dwd.objects.core.etags import is_digest
+from dwd.objects.core.checksums import is_digest
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 

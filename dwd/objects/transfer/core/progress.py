@@ -7,17 +7,26 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import asdict, replace
+from dataclasses import asdict, field, replace
 from typing import Any
 
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX
-from dwd.objects.transfer.core.open_upload import OpenUpload
 
 TROUBLES_MAX = 10
 WHY_CHARACTERS_MAX = 160
 UPLOADS_BYTES_MAX = CURSOR_BYTES_MAX // 4
 TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
+
+
+@frozen
+class OpenUpload:
+    """The multipart upload of a copy. `etag` is that of the source."""
+
+    key: str
+    etag: str
+    upload: str
+    part_bytes: int
 
 
 @frozen
@@ -96,6 +105,38 @@ def decode(encoded: bytes) -> SweepProgress:
     troubles = tuple(FailedObject(**one) for one in found.pop("troubles"))
     uploads = tuple(OpenUpload(**one) for one in found.pop("uploads"))
     return SweepProgress(**found, troubles=troubles, uploads=uploads)
+
+
+@frozen
+class MirrorStatus:
+    """The cursor of a mirror's job, which any node can read. Times are Unix milliseconds, and 0 means not yet."""
+
+    tally: SweepProgress = field(default_factory=SweepProgress)
+    """The progress of the current sweep, or of the last one."""
+    began_ms: int = 0
+    """When this sweep began. Objects that it finds equal were equal at this time or later."""
+    in_step_ms: int = 0
+    """Everything that the source had then is in the mirror."""
+    next_ms: int = 0
+    """When the next sweep starts, or 0 during a sweep."""
+
+    def lag_seconds(self, now_ms: int) -> float | None:
+        """Returns the time since the mirror was last known to be in sync, or None if it never was."""
+        return max(0.0, (now_ms - self.in_step_ms) / 1_000) if self.in_step_ms else None
+
+
+def encode_status(following: MirrorStatus) -> bytes:
+    times = [following.began_ms, following.in_step_ms, following.next_ms]
+    return json.dumps(times).encode() + b"\n" + encode(following.tally)
+
+
+def decode_status(encoded: bytes) -> MirrorStatus:
+    """Reverses `encode_status`. Empty input gives the initial status."""
+    if not encoded:
+        return MirrorStatus()
+    times, _, tally = encoded.partition(b"\n")
+    began_ms, in_step_ms, next_ms = json.loads(times)
+    return MirrorStatus(tally=decode(tally), began_ms=began_ms, in_step_ms=in_step_ms, next_ms=next_ms)
 
 
 def _text(document: object) -> bytes:

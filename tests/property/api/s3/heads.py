@@ -9,9 +9,8 @@ from dwd.api.s3.core import conditions, copy_source, encryption, object_lock, pa
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.attributes import read_attributes_query
 from dwd.api.s3.core.bucket_access import ownership_of_headers
-from dwd.api.s3.core.bucket_list import read_buckets_query
 from dwd.api.s3.core.head import RequestHead, parse_head
-from dwd.api.s3.core.listing import read_list_query
+from dwd.api.s3.core.listing import read_buckets_query, read_list_query
 from dwd.api.s3.core.object_headers import check_offered, read_object_headers, response_overrides
 from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range

@@ -17,8 +17,7 @@ from dwd.api.admin.rpc.validation import ValidationServicer
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.rpc.examples import EXAMPLES
-from dwd.api.rest.rpc.requests import BODY_BYTES_MAX
-from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
+from dwd.api.rest.rpc.table import BODY_BYTES_MAX, admin_endpoints, admin_tags
 from dwd.base.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.chain import Middleware

@@ -6,7 +6,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from dwd.api.rest.blobs import batch_get
+from dwd.api.rest.blobs import batches
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler
 from dwd.api.rest.options import RestOptions
@@ -47,21 +47,21 @@ async def test_batch_holds_its_room_until_its_client_has_taken_a_window() -> Non
     held: list[int] = []
 
     async def watched(exchange: Exchange) -> Reply:
-        reply = await batch_get.handle(exchange)
+        reply = await batches.handle_get(exchange)
         assert reply.stream is not None
         held.extend([exchange.context.filling.used async for _piece in reply.stream])
         return Reply(body=str(exchange.context.filling.used).encode())
 
-    keys = ["none"] * (2 * batch_get.AT_ONCE + 1)
+    keys = ["none"] * (2 * batches.GETS_AT_ONCE + 1)
     assert (await asked(watched, keys)).body == b"0"
-    assert held == [batch_get.WINDOW_BYTES] * 3
+    assert held == [batches.WINDOW_BYTES] * 3
 
 
 async def test_batch_is_refused_when_there_is_no_room_for_it() -> None:
     async def crowded(exchange: Exchange) -> Reply:
         filling = exchange.context.filling
         async with filling.holding(filling.limit, deadline=filling.soon(1)):
-            return await batch_get.handle(exchange)
+            return await batches.handle_get(exchange)
 
     answer = await asked(crowded, ["a"])
     assert (answer.status, answer.code) == (503, "budget.no_turn")
@@ -69,7 +69,7 @@ async def test_batch_is_refused_when_there_is_no_room_for_it() -> None:
 
 async def asked(handle: Handler, keys: list[str]) -> Answer:
     """What a batch of these keys gets where `handle` carries it out."""
-    operation = replace(batch_get.OPERATION, name="test", path=Template("/api/v1/test/{bucket}:get"))
+    operation = replace(batches.GET, name="test", path=Template("/api/v1/test/{bucket}:get"))
     options = RestOptions(port=0, operation_seconds=0.5)
     async with rest(options, more=[Endpoint(operation=operation, handle=handle)]) as api:
         await api.call("PUT", PAGE)

@@ -12,8 +12,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from dwd.api.rest.blobs.batch_get import BLOB_BYTES_MAX
-from dwd.api.rest.blobs.batches import BODY_BYTES_MAX
+from dwd.api.rest.blobs.batches import BLOB_BYTES_MAX, BODY_BYTES_MAX
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import GIB
 from dwd.meta.core.control.rows import TokenRole

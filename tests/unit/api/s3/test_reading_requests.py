@@ -12,12 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.api.s3.core.batch_delete import Outcome, batch_document, read_batch
-from dwd.api.s3.core.bucket_list import buckets_document, read_buckets_query
 from dwd.api.s3.core.conditions import ReadResult, read_conditions, write_precondition
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.documents import decode_token, encode_token
 from dwd.api.s3.core.head import parse_head
-from dwd.api.s3.core.listing import list_document, read_list_query
+from dwd.api.s3.core.listing import buckets_document, list_document, read_buckets_query, read_list_query
 from dwd.api.s3.core.object_headers import check_offered, read_object_headers
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import Operation, route

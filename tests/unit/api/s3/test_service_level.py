@@ -11,8 +11,7 @@ from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
-from dwd.api.s3.service_level import S3_CLASSES, count_request
-from dwd.api.s3.telemetry import AccessRecord
+from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
 from dwd.base.admission import Admission
 from dwd.base.errors import Unavailable
 from dwd.base.policy import Tier

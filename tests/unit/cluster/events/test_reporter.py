@@ -13,8 +13,7 @@ from dwd.base.ids import GroupId, NodeId, Stamp, Term
 from dwd.blocks.healing.core.needs import Cause as Need
 from dwd.cluster.events.elections import Elections
 from dwd.cluster.events.repairs import Repairs
-from dwd.cluster.events.reporter import EVENTS_PER_SECOND, Reporter
-from dwd.cluster.events.start import Start
+from dwd.cluster.events.reporter import EVENTS_PER_SECOND, Reporter, Start
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.events import table

@@ -14,7 +14,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, PermissionDenied, Unauthenticated, Unavailable
-from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX

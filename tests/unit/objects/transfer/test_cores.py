@@ -20,10 +20,16 @@ from dwd.objects.transfer.core.comparison import (
     copied_headers,
     is_newer,
 )
-from dwd.objects.transfer.core.mirror_status import MirrorStatus, encode_status
-from dwd.objects.transfer.core.open_upload import OpenUpload
 from dwd.objects.transfer.core.part_sizes import PARTS_MAX, cut, etag_part_count, fits_part_count, own_part_bytes
-from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, decode, encode
+from dwd.objects.transfer.core.progress import (
+    FailedObject,
+    MirrorStatus,
+    OpenUpload,
+    SweepProgress,
+    decode,
+    encode,
+    encode_status,
+)
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
 KEYS = st.text(max_size=1_024)

@@ -10,9 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unavailable
-from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status, encode_status
-from dwd.objects.transfer.core.open_upload import OpenUpload
-from dwd.objects.transfer.core.progress import SweepProgress
+from dwd.objects.transfer.core.progress import MirrorStatus, OpenUpload, SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.mirror_job import MirrorKind
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.solo_job import SoloJob

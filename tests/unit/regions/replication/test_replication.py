@@ -19,7 +19,7 @@ from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.shard.commands import LockVersion
 from dwd.meta.core.shard.replication import bucket_setup
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.version_names import parse_version
+from dwd.objects.core.names import parse_version
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, ObjectHeaders, VersionRequest
 from dwd.regions.replication import send_queues, shard_config
