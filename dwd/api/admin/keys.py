@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.frozen import frozen
 from dwd.base.units import first_few
 from dwd.base.work import collect
 from dwd.meta import events
@@ -21,32 +20,14 @@ from dwd.net.keys.boxes import box_version
 from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
-from dwd.objects.values import BucketInfo
 from dwd.runtime.turns import in_turns
 
 OFF, ON, DEFAULT = "off", "on", "default"
 BUCKETS_A_TURN = 64
 
 
-@frozen
-class Defaults:
-    """Of buckets that are told nothing."""
-
-    compression: int
-    encryption: bool
-
-
-@frozen
-class KeyringStatus:
-    """`sealed`: (kind, version) to how many keys it wraps."""
-
-    version: int
-    versions: tuple[int, ...]
-    sealed: dict[tuple[BoxKind, int], int]
-    named_keys: tuple[NamedKeyRow, ...]
-
-
-async def keyring_status(context: AdminContext) -> KeyringStatus:
+async def count_wrapped_keys(context: AdminContext) -> Counter[tuple[BoxKind, int]]:
+    """Counts the keys that each version of the keyring wraps, by kind and version."""
     counts: Counter[tuple[BoxKind, int]] = Counter()
     for kind in BoxKind:
         after, more = "", True
@@ -55,11 +36,7 @@ async def keyring_status(context: AdminContext) -> KeyringStatus:
             counts.update((kind, box_version(one.box)) for one in answer.boxes)
             more = answer.more and bool(answer.boxes)
             after = answer.boxes[-1].name if answer.boxes else ""
-    named = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
-    ring = context.keyring()
-    return KeyringStatus(
-        version=ring.active_version, versions=ring.versions, sealed=dict(counts), named_keys=named.keys
-    )
+    return counts
 
 
 async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
@@ -116,20 +93,6 @@ async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:
     return row
 
 
-async def set_bucket_at_rest(
-    context: AdminContext, name: str, *, compression: int | None, encryption: str, named_key: str
-) -> BucketInfo:
-    """Raises InvalidArgument, NotFound, Conflict."""
-    return await context.objects.set_bucket_at_rest(
-        OPERATOR,
-        name,
-        compression=compression,
-        encryption=parse_encryption(encryption, named_key),
-        to_default=encryption == DEFAULT,
-        deadline=context.deadline(),
-    )
-
-
 def parse_encryption(text: str, named_key: str) -> Encryption | None:
     """None leaves it as it is, or to the default. Raises InvalidArgument."""
     if named_key and text not in {"", ON}:
@@ -147,16 +110,10 @@ def encryption_name(encryption: Encryption) -> str:
     return OFF if encryption.mode is EncryptionMode.NONE else ON
 
 
-def defaults(context: AdminContext) -> Defaults:
-    topology = context.meta.view.topology()
-    return Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=DEFAULT_ENCRYPTION.of(topology))
-
-
-async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> Defaults:
-    """Raises as `change` does."""
+async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> None:
+    """Sets what buckets get that name nothing themselves. Raises as `change` does."""
     requested = (
         [] if compression is None else [parse_edit(DEFAULT_COMPRESSION, str(compression), code="bucket.compression")]
     )
     requested += [parse_edit(DEFAULT_ENCRYPTION, encryption, code="bucket.encryption")] if encryption else []
     await change(context, requested, by=by)
-    return defaults(context)

@@ -31,9 +31,8 @@ from dwd.blocks.placement.stored import stored_by_profile
 from dwd.blocks.placement.topology import layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
 from dwd.cluster.decommission.gather import policies_in_use
-from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, StageLayout
+from dwd.meta.core.control.commands import ApplyLayout, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.meta.core.control.rows import LayoutRow
 
 _log = structlog.get_logger("dwd.admin")
 
@@ -122,11 +121,6 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
     return found
 
 
-async def drop(context: AdminContext) -> bool:
-    """Whether something was staged."""
-    return (await context.meta.control(DropStagedLayout(), deadline=context.deadline())).existed
-
-
 def newest(context: AdminContext) -> Layout | None:
     """None before the first."""
     try:
@@ -159,10 +153,6 @@ async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int]
 def digest_of(encoded: bytes) -> bytes:
     """By which a staged layout is named."""
     return hashlib.sha256(encoded).digest()
-
-
-def rows(context: AdminContext) -> tuple[LayoutRow, ...]:
-    return context.meta.view.topology().layouts
 
 
 async def _topology(context: AdminContext) -> Topology:
@@ -213,7 +203,7 @@ def _speaks_against(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...
 
 
 def _still_moving(context: AdminContext) -> tuple[str, ...]:
-    older = [row.epoch for row in rows(context)[:-1] if not row.retired]
+    older = [row.epoch for row in context.meta.view.topology().layouts[:-1] if not row.retired]
     if not older:
         return ()
     return (f"data still moves from layouts {', '.join(map(str, older))}: bytes are counted from the newest",)

@@ -9,7 +9,7 @@ from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tie
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import Choice, choose
 from dwd.blocks.placement.core.domains import Domains, even_domains
-from dwd.blocks.placement.core.profiles import ALIASES, Profile, parse_profile
+from dwd.blocks.placement.core.profiles import ALIASES, parse_profile
 from dwd.blocks.placement.policies import layout_domains
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.queries import GetBucket
@@ -58,10 +58,6 @@ def tier(context: AdminContext) -> Tier:
 
 def default_profile(context: AdminContext) -> str:
     return DEFAULT_PROFILE.of(context.meta.view.topology())
-
-
-def listed() -> tuple[Profile, ...]:
-    return tuple(parse_profile(name) for name in LISTED)
 
 
 async def explain(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from contextlib import suppress
 from dataclasses import replace
@@ -18,6 +17,7 @@ from dwd.net.pki.tokens import encode_token
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import Outlook
 from dwd.regions.membership.core import config_changes
+from dwd.runtime.concurrency import map_concurrent
 
 INVITATION_MINUTES_DEFAULT = 60
 
@@ -44,7 +44,7 @@ async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untrie
     endpoints, probe = given or (context.regions.address(),), context.regions.knock
     config_changes.check_endpoints(endpoints)
     if probe is not None and not untried and context.meta.view.federation() is None:
-        for endpoint, problem in zip(endpoints, await asyncio.gather(*map(probe, endpoints)), strict=True):
+        for endpoint, problem in zip(endpoints, await map_concurrent(endpoints, probe), strict=True):
             if problem:
                 raise SafetyRefused(
                     "federation.endpoint_wrong",

@@ -16,7 +16,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_
 from dwd.blocks.placement.policies import class_policy, class_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.shard.classes import DEPOTS_VERSION
 from dwd.meta.core.shard.commands import GetSchemeUse
 
@@ -81,7 +81,7 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
     """The depots on the remote, none of which has blocks. Raises Conflict meta.remote_in_use, and Busy where a class
     ceased to use one so lately that blocks may still be on their way.
     """
-    topology = await _settings(context)
+    topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     remote_tiers = {
         row.name: row
         for row in topology.settings
@@ -126,11 +126,6 @@ def _check_own(name: str) -> None:
             "objects of the standard class are stored as their bucket says",
             hint="see `dwctl bucket set-profile` and `dwctl profile`",
         )
-
-
-async def _settings(context: AdminContext) -> Topology:
-    """As control has them; from here on this node's copy does too."""
-    return await context.meta.read(GetTopology(), deadline=context.deadline())
 
 
 async def _set(context: AdminContext, name: str, value: str) -> None:

@@ -1,17 +1,58 @@
-"""The Browsing service: versions of objects, and links to them."""
+"""The Browsing service: versions of objects, and links to them.
+
+A link lets anyone read one object for a limited time (ADR 0099). It is a presigned S3 URL.
+It is signed with a key of the bucket's owner, whose secret never leaves the node.
+"""
 
 from __future__ import annotations
 
-from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS
+import re
+from dataclasses import field
+
+from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.shared_links import id_of, revoke, share
-from dwd.base.errors import InvalidArgument
+from dwd.api.admin.users import user_view
+from dwd.api.admin.version_wait import await_version
+from dwd.base import subjects
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
+from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.events import record
+from dwd.meta.records import Records
+from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.encryption import NOT_ENCRYPTED
+from dwd.objects.revoked_links import LINK_ID_DIGITS, REVOKED_LINKS, link_id
+from dwd.objects.s3client.core.address import ServerAddress, check_endpoint
+from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.values import NO_CONDITION, CopySource, ObjectInfo, Precondition, VersionRequest
 from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
+
+LINK_SECONDS_MAX = 7 * DAY_SECONDS
+"""Signature Version 4 allows no more."""
+KEY_CHARACTERS_SHOWN = 200
+REVOKED_MAX = 900
+"""All revocations, including concurrent ones, must fit in the one page of records that gateways read."""
+REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
+"""A revocation outlasts every link, even with clock skew."""
+REVOCATIONS_VERSION = 19
+
+
+@frozen
+class Link:
+    url: str = field(repr=False)
+    expires_unix_ms: int
+    access_key: str
+
+
+@frozen
+class Revocation:
+    until_unix_ms: int
 
 
 class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
@@ -77,6 +118,52 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         return pb.UnshareObjectReply(other_regions=[one.name for one in others if not one.witness])
 
 
+async def share(
+    context: AdminContext, bucket: str, key: str, *, version: str, seconds: int, endpoint: str, by: str
+) -> Link:
+    """Returns a new link only after recording an event for it. Raises InvalidArgument, NotFound, Conflict."""
+    if not 0 < seconds <= LINK_SECONDS_MAX:
+        raise InvalidArgument("share.lifetime", "a link lasts from one second to seven days", hint="try 1h")
+    place = ServerAddress(endpoint=check_endpoint(endpoint or _own_endpoint(context)), region=context.s3.region)
+    deadline = context.deadline()
+    _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
+    keys = await _keys_of(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
+    request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
+    now = context.clock.unix_ms() // 1_000
+    url = Signer(bucket).presign(request, place, keys, unix_seconds=now, lasts_seconds=seconds)
+    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r} was made that lasts {format_duration(seconds)}"
+    text += f", with key {keys.access_key}; its id is {id_of(url)}"
+    event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
+    await record(context.meta, event, deadline=deadline)
+    return Link(url=url, expires_unix_ms=(now + seconds) * 1_000, access_key=keys.access_key)
+
+
+def id_of(url: str) -> str:
+    """Returns the id of a link that `share` has made."""
+    return link_id(url.rpartition("=")[2])
+
+
+async def revoke(context: AdminContext, link: str, *, by: str) -> None:
+    """Revokes the link with this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
+    if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
+        hint = "`dwctl events --kind object.shared` shows the ids"
+        raise InvalidArgument("share.id", f"the id of a link is {LINK_ID_DIGITS} hex digits", hint=hint)
+    await await_version(context, REVOCATIONS_VERSION)
+    if context.meta.version(CONTROL_GROUP) < REVOCATIONS_VERSION:
+        hint = "finalise the upgrade to 1.2, or disable the key that signed the link"
+        raise Conflict("meta.version_needed", "some node may run a daemon that would still serve the link", hint=hint)
+    records, now_ms = (
+        Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
+        context.clock.unix_ms(),
+    )
+    await records.trim(0, spare=lambda one: one.until_unix_ms > now_ms)
+    if len([one async for one in records.each() if one.name != link]) >= REVOKED_MAX:
+        hint = "disable the key that signed the links: `dwctl key disable`"
+        raise Busy("share.too_many_revoked", f"{REVOKED_MAX} links were revoked within seven days", hint=hint)
+    event = RecordEvent(kind="object.unshared", text=f"the link {link} was revoked", about=(), by=by)
+    await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
+
+
 def _precondition(request: pb.RestoreObjectVersionRequest) -> Precondition:
     if not request.HasField("seen_etag"):
         return NO_CONDITION
@@ -93,3 +180,24 @@ def _version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.ObjectVersio
         etag=info.etag,
         modified_unix_ms=info.modified_unix_ms,
     )
+
+
+async def _keys_of(context: AdminContext, owner: str) -> Keys:
+    """Chooses the owner's newest key, which a rotation of keys removes last."""
+    found = await user_view(context, owner)
+    usable = [one for one in found.keys if Standing.DISABLED not in {one.standing, found.user.standing}]
+    if not usable:
+        message = f"{owner}, who owns the bucket, has no access key in force that could sign a link"
+        raise Conflict("share.no_key", message, hint=f"`dwctl key create {owner}` makes one")
+    row = max(usable, key=lambda one: one.created)
+    secret = decrypt_secret(context.keyring().for_purpose(PURPOSE), row.access_key, row.sealed_secret)
+    return Keys(access_key=row.access_key, secret_key=secret)
+
+
+def _own_endpoint(context: AdminContext) -> str:
+    federation = context.meta.view.federation()
+    if federation is not None and federation.own.s3_url:
+        return federation.own.s3_url
+    row = context.meta.view.topology().node(context.node)
+    port = row.addresses.s3.rpartition(":")[2] if row else ""
+    return f"{context.s3.scheme}://{context.s3.host}:{port}"

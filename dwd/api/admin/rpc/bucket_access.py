@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
@@ -50,19 +52,13 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             grantee = grant.grantee.value if isinstance(grant.grantee, Group) else grant.grantee
             reply.granted.add(grantee=grantee, permission=grant.permission.value)
         reply.public = await access.is_open(OPERATOR, bucket, deadline=deadline)
-        try:
+        with suppress(NotFound):
             reply.ownership = (await access.ownership(OPERATOR, bucket, deadline=deadline)).value
-        except NotFound:
-            reply.ownership = ""
-        try:
+        with suppress(NotFound):
             block = await access.public_access_block(OPERATOR, bucket, deadline=deadline)
             reply.blocked.extend(name for name, field in BLOCK_NAMES.items() if getattr(block, field))
-        except NotFound:
-            reply.blocked.clear()
-        try:
+        with suppress(NotFound):
             reply.policy = (await access.policy(OPERATOR, bucket, deadline=deadline)).decode()
-        except NotFound:
-            reply.policy = ""
         return reply
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:

@@ -23,7 +23,7 @@ from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.pb.admin.v1 import bulk_pb2 as pb
 from dwd.pb.admin.v1 import bulk_pb2_grpc
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import map_concurrent
 
 V = TypeVar("V")
 
@@ -123,18 +123,16 @@ def _require_batch(sizes: Sequence[int]) -> None:
 
 async def _each(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
     """Raises what concerns the whole bucket. Any other error becomes the result of its object."""
-    results = [pb.BulkResult()] * len(objects)
 
-    async def one(index: int) -> None:
+    async def attempt(one: V) -> pb.BulkResult:
         try:
-            results[index] = await act(objects[index])
+            return await act(one)
         except DwError as error:
             if isinstance(error, InvariantViolation) or error.code == "objects.no_such_bucket":
                 raise
-            results[index] = pb.BulkResult(error=wire.encode(error))
+            return pb.BulkResult(error=wire.encode(error))
 
-    await for_each_concurrent(range(len(objects)), one, at_once=AT_ONCE)
-    return pb.BulkReply(results=results)
+    return pb.BulkReply(results=await map_concurrent(objects, attempt, at_once=AT_ONCE))
 
 
 def _uploaded(part: CompletedPart) -> pb.UploadedPart:

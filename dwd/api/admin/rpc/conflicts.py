@@ -13,7 +13,6 @@ from dwd.api.plugins.access import CONTENTS
 from dwd.base.crdt.register import Register
 from dwd.base.crdt.resolutions import origin_of
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation, NotFound
-from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.regions import Federation, FederationConfig
 from dwd.base.replication import REPLICATION, Strategy, encode_replication
@@ -40,16 +39,6 @@ PREVIEW_BYTES = 1_024
 KEEP_DAYS_MAX = 3_650
 _CHOICES = {keep.name.lower(): keep for keep in Keep}
 _HOOK = re.compile(r"[\w.~/-]{0,256}", re.ASCII)
-
-
-@frozen
-class Choice:
-    """What an operator said about one conflict."""
-
-    keep: str
-    seen: str
-    suffix: str = ""
-    hook: str = ""
 
 
 class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
@@ -106,8 +95,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._bucket(request.bucket)
         record, deadline = await self._find(row, request.key, request.id), self._context.deadline()
         case = OpenConflict(context=self._context.regions.objects, row=row, record=record, who=peer_of(context).name)
-        choice = Choice(keep=request.keep, seen=request.seen, suffix=request.suffix, hook=request.hook)
-        new_key = await resolve(case, federation, choice, self._context.regions.webhooks, deadline=deadline)
+        new_key = await resolve(case, federation, request, self._context.regions.webhooks, deadline=deadline)
         return pb.ConflictOutcome(
             key=record.key,
             id=inbox.id_of(record.loser.dot),
@@ -201,7 +189,12 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
 
 
 async def resolve(
-    case: OpenConflict, federation: Federation, choice: Choice, webhooks: Webhooks, *, deadline: float
+    case: OpenConflict,
+    federation: Federation,
+    choice: pb.ResolveConflictRequest,
+    webhooks: Webhooks,
+    *,
+    deadline: float,
 ) -> str:
     """Returns the loser's new key, if it got one. Raises InvalidArgument, Unavailable, and as `OpenConflict` does."""
     keep = _CHOICES.get(choice.keep)

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dwd.api.admin.context import DeviceReport
 from dwd.base.units import format_bytes
 
-SERVING = frozenset({"active", "draining"})
-
 
 def state_of(report: DeviceReport) -> tuple[str, str]:
     """A word and the reason, which is empty where nothing is wrong."""

@@ -30,7 +30,7 @@ from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.comparison import BucketDiff, Cause
 from dwd.regions.replication.lag import backlogs, lag_of, shard_backlogs
 from dwd.regions.replication.schedule import BANDWIDTH, parse_schedule, rate_at
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import map_concurrent
 
 LISTED_MAX = 1_000
 _NEXT = re.compile(r"([0-9]{1,3}):([0-9]{1,4}):(.*)")
@@ -54,15 +54,14 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
         federation, peers = await chosen(self._context)
         found = await backlogs(self._context.meta, deadline=self._context.deadline())
-        links: dict[Region, pb.GeoLink] = {}
 
-        async def look(region: Region) -> None:
+        async def link_to(region: Region) -> pb.GeoLink:
             its = [one for one in found if one.region == region.number]
-            link = links[region] = pb.GeoLink(region=region.name, lag=self._figures(its))
+            link = pb.GeoLink(region=region.name, lag=self._figures(its))
             link.state, link.why = await link_state(self._context, federation, region, its)
+            return link
 
-        await for_each_concurrent(peers, look, at_once=len(peers))
-        return pb.GeoStatusReply(region=federation.own.name, links=[links[region] for region in peers])
+        return pb.GeoStatusReply(region=federation.own.name, links=await map_concurrent(peers, link_to))
 
     async def GeoLag(self, request: pb.GeoLagRequest, context: Context) -> pb.GeoLagReply:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()

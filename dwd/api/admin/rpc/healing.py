@@ -9,10 +9,9 @@ from typing import Any, TypeVar
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import bucket_filter, no_match
-from dwd.api.admin.redundancy import bucket_redundancy
 from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.cluster_health import shards_named
-from dwd.api.admin.rpc.redundancy import encode_redundancy, local_redundancy, survival
+from dwd.api.admin.rpc.redundancy import bucket_redundancy, encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.errors import InvalidArgument, NotFound

@@ -16,7 +16,7 @@ from dwd.api.admin.scopes import require_job_in_scope
 from dwd.api.admin.why.find import explain
 from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import JobId, NodeId, hex_id, job_name, parse_job_name, stamp_ms
+from dwd.base.ids import hex_id, job_name, parse_job_name, stamp_ms
 from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.meta.core.control.queries import NEWEST
 from dwd.net.pki.peers import PeerKind
@@ -82,12 +82,12 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
-        row = await self._context.jobs.get(_job(request.job), deadline=self._context.deadline())
+        row = await self._context.jobs.get(parse_job_name(request.job), deadline=self._context.deadline())
         require_job_in_scope(self._context.meta.view, peer_of(context), row)
         return job_info(self._context, row)
 
     async def WatchJob(self, request: pb.WatchJobRequest, context: Context) -> AsyncIterator[pb.JobInfo]:
-        peer, job, deadline = peer_of(context), _job(request.job), self._context.deadline(TRANSFER_SECONDS)
+        peer, job, deadline = peer_of(context), parse_job_name(request.job), self._context.deadline(TRANSFER_SECONDS)
         async with aclosing(self._context.jobs.watch(job, deadline=deadline)) as rows:
             async for row in rows:
                 _ = self._context.role_of(peer)  # raises for who was revoked while watching
@@ -99,7 +99,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         if action is None:
             raise InvalidArgument("job.action", "say pause, resume or cancel")
         deadline = self._context.deadline()
-        found = await self._context.jobs.get(_job(request.job), deadline=deadline)
+        found = await self._context.jobs.get(parse_job_name(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))
         await require_change(self._context, role, found)
         row = await self._context.jobs.ask(found.job, action, deadline=deadline)
@@ -118,6 +118,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
 
 def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
     runner = context.meta.view.topology().node(row.runner) if row.runner else None
+    runner_id = hex_id(row.runner) if row.runner else ""
     return pb.JobInfo(
         job=job_name(row.job),
         kind=row.kind,
@@ -133,8 +134,8 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         result=row.result,
         error_code=row.error_code,
         error=row.error,
-        runner=hex_id(row.runner) if row.runner else "",
-        runner_name=runner.name if runner is not None else _unnamed(row.runner),
+        runner=runner_id,
+        runner_name=runner.name if runner is not None else runner_id,
         epoch=row.epoch,
         attempts=row.attempts,
         asked_by=row.asked_by,
@@ -147,11 +148,3 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         over=row.over,
         now_unix_ms=context.clock.unix_ms(),
     )
-
-
-def _job(text: str) -> JobId:
-    return parse_job_name(text)
-
-
-def _unnamed(node: NodeId) -> str:
-    return hex_id(node) if node else ""

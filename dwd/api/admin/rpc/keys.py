@@ -3,27 +3,32 @@
 from __future__ import annotations
 
 from dwd.api.admin import keys
+from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import KEY_WARNINGS
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import stamp_ms
+from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import keys_pb2 as pb
 from dwd.pb.admin.v1 import keys_pb2_grpc
 
 
 class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
     async def KeyringStatus(self, request: pb.KeyringStatusRequest, context: Context) -> pb.KeyringStatusReply:
-        found = await keys.keyring_status(self._context)
+        counts = await keys.count_wrapped_keys(self._context)
+        named = await self._context.meta.read(ListNamedKeys(), deadline=self._context.deadline())
+        ring = self._context.keyring()
         return pb.KeyringStatusReply(
-            version=found.version,
-            versions=found.versions,
+            version=ring.active_version,
+            versions=ring.versions,
             sealed=[
                 pb.SealedCount(kind=kind.name.lower().replace("_", " "), version=version, count=count)
-                for (kind, version), count in sorted(found.sealed.items())
+                for (kind, version), count in sorted(counts.items())
             ],
-            named_keys=[_named_key(row) for row in found.named_keys],
-            defaults=_defaults(keys.defaults(self._context)),
+            named_keys=[_named_key(row) for row in named.keys],
+            defaults=_defaults(self._context),
         )
 
     async def CreateNamedKey(self, request: pb.CreateNamedKeyRequest, context: Context) -> pb.NamedKey:
@@ -38,12 +43,13 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:
-        found = await keys.set_bucket_at_rest(
-            self._context,
+        found = await self._context.objects.set_bucket_at_rest(
+            OPERATOR,
             request.name,
             compression=request.compression if request.HasField("compression") else None,
-            encryption=request.encryption,
-            named_key=request.named_key,
+            encryption=keys.parse_encryption(request.encryption, request.named_key),
+            to_default=request.encryption == keys.DEFAULT,
+            deadline=self._context.deadline(),
         )
         return pb.BucketAtRest(
             name=found.name,
@@ -55,12 +61,15 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
     async def SetDefaults(self, request: pb.SetDefaultsRequest, context: Context) -> pb.Defaults:
         compression = request.compression if request.HasField("compression") else None
         encryption, by = request.encryption, str(peer_of(context))
-        return _defaults(await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by))
+        await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by)
+        return _defaults(self._context)
 
 
 def _named_key(row: NamedKeyRow) -> pb.NamedKey:
     return pb.NamedKey(name=row.name, enabled=row.standing is Standing.ENABLED, created_unix_ms=stamp_ms(row.created))
 
 
-def _defaults(found: keys.Defaults) -> pb.Defaults:
-    return pb.Defaults(compression=found.compression, encryption=keys.ON if found.encryption else keys.OFF)
+def _defaults(context: AdminContext) -> pb.Defaults:
+    topology = context.meta.view.topology()
+    encryption = keys.ON if DEFAULT_ENCRYPTION.of(topology) else keys.OFF
+    return pb.Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=encryption)

@@ -15,6 +15,7 @@ from dwd.blocks.placement.core.members import AddedNode, WhatIf
 from dwd.blocks.placement.core.movement import Losses, Survival
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
+from dwd.meta.core.control.commands import DropStagedLayout
 from dwd.meta.core.control.lookup import device_named, node_named
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import layout_pb2 as pb
@@ -42,7 +43,8 @@ class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
         return made
 
     async def DropStagedLayout(self, request: pb.DropStagedLayoutRequest, context: Context) -> pb.DropStagedLayoutReply:
-        return pb.DropStagedLayoutReply(existed=await layouts.drop(self._context))
+        receipt = await self._context.meta.control(DropStagedLayout(), deadline=self._context.deadline())
+        return pb.DropStagedLayoutReply(existed=receipt.existed)
 
     async def SetLayoutAutomatic(
         self, request: pb.SetLayoutAutomaticRequest, context: Context
@@ -99,7 +101,8 @@ def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> 
     held = layout.slots_held(view.fragments)
     slots, weight = sum(held.values()), sum(device.weight for device in layout.devices)
     known = context.topology.devices()
-    everything = {**{device.device: device.placement() for device in known.values() if _shown(device)}, **placed}
+    shown = (device for device in known.values() if device.health is not DeviceHealth.LOST)
+    everything = {**{device.device: device.placement() for device in shown}, **placed}
     for found in sorted(everything.values(), key=lambda d: (d.zone, d.rack, names.get(d.node, ""), d.device)):
         mine = held.get(found.device, 0)
         share, wanted = (
@@ -119,10 +122,6 @@ def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> 
             off_percent=100 * (share / wanted - 1) if wanted else 0.0,
             state=_state(known.get(found.device), placed=found.device in placed),
         )
-
-
-def _shown(device: DeviceView) -> bool:
-    return device.health is not DeviceHealth.LOST
 
 
 def _state(device: DeviceView | None, *, placed: bool) -> str:

@@ -10,7 +10,7 @@ from dwd.base.policy import AUTO, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import fallbacks, shortfall, stand_ins
 from dwd.blocks.placement.core.domains import Domains
-from dwd.blocks.placement.core.profiles import Profile, scheme_for
+from dwd.blocks.placement.core.profiles import Profile, parse_profile, scheme_for
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import profiles_pb2 as pb
 from dwd.pb.admin.v1 import profiles_pb2_grpc
@@ -20,7 +20,7 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
     async def ListProfiles(self, request: pb.ListProfilesRequest, context: Context) -> pb.ListProfilesReply:
         domains = profiles.domains(self._context)
         return pb.ListProfilesReply(
-            profiles=[_view(profile, domains) for profile in profiles.listed()],
+            profiles=[_view(parse_profile(name), domains) for name in profiles.LISTED],
             cluster=str(domains),
             tier=tier_name(profiles.tier(self._context)),
             default_profile=profiles.default_profile(self._context),

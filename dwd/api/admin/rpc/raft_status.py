@@ -119,14 +119,9 @@ def _node(row: NodeRow, answer: pb.RaftStatusReply | None) -> pb.RaftNode:
     info = pb.RaftNode()
     if answer is not None and answer.nodes:  # a node of an earlier version tells nothing of itself
         info.CopyFrom(answer.nodes[0])
-    info.id, info.name, info.state = hex_id(row.node), row.name, _node_state(row, answer is not None)
+    silent = "down" if row.liveness is Liveness.DOWN else "unreachable"
+    info.id, info.name, info.state = hex_id(row.node), row.name, silent if answer is None else "up"
     return info
-
-
-def _node_state(row: NodeRow, answered: bool) -> str:
-    if answered:
-        return "up"
-    return "down" if row.liveness is Liveness.DOWN else "unreachable"
 
 
 # -- one group -----------------------------------------------------------------------------------------------------

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from dwd.api.admin import regions
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.crdt.clock import region_of
@@ -18,6 +16,7 @@ from dwd.pb.admin.v1 import regions_pb2_grpc
 from dwd.regions.accounts import clashes
 from dwd.regions.failover.seed_job import SeedKind
 from dwd.regions.membership.config_paxos import STEP_SECONDS
+from dwd.runtime.concurrency import map_concurrent
 
 
 class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
@@ -81,7 +80,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         federation = await self._context.regions.paxos.federation(deadline=deadline)
         names = {region.number: region.name for region in federation.charter.regions}
         return pb.ShowAccountsReply(
-            regions=await asyncio.gather(*map(self._compared, () if federation.own.witness else federation.peers())),
+            regions=await map_concurrent(() if federation.own.witness else federation.peers(), self._compared),
             buckets=[
                 pb.UnsettledBucket(
                     bucket=bucket.name,

@@ -6,9 +6,10 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
-from dwd.base.ids import CONTROL_GROUP, hex_id, job_name, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.units import format_duration
 from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.lookup import node_name
 
 
 def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: JobRow) -> Explanation:
@@ -45,7 +46,7 @@ def _status(context: AdminContext, row: JobRow) -> str:
     if row.total:
         text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
     if row.runner:
-        text += f", run by {_name(context, row.runner)}"
+        text += f", run by {node_name(context.meta.view.topology(), row.runner)}"
     silent = max(0.0, (_now_ms(context) - stamp_ms(row.updated)) / 1000)
     return f"{text}; last report {format_duration(silent)} ago"
 
@@ -62,7 +63,7 @@ def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> l
         return [Reason(about=id_, waits_for="an operator, who paused it", next=f"dwctl job resume {id_}")]
     if not row.runner:
         return [Reason(about=id_, waits_for="a node to take it, which takes a few seconds")]
-    runner = _name(context, row.runner)
+    runner = node_name(context.meta.view.topology(), row.runner)
     if row.lease_until < _now_ms(context) or not snapshot.is_up(runner):
         went = f"{runner}, which runs it, went silent"
         return [Reason(about=went, waits_for="another node to take it, which takes a few seconds")]
@@ -73,8 +74,3 @@ def _now_ms(context: AdminContext) -> int:
     """Returns the time as the other nodes have it, where this node's clock is known to be wrong."""
     own = context.host.clock()
     return context.clock.unix_ms() - (round((own.offset_seconds or 0.0) * 1000) if own.off else 0)
-
-
-def _name(context: AdminContext, node: int) -> str:
-    row = next((n for n in context.meta.view.topology().nodes if n.node == node), None)
-    return row.name if row is not None else hex_id(node)

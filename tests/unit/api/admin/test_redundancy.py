@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.redundancy import BucketRedundancy, bucket_redundancy
+from dwd.api.admin.rpc.redundancy import BucketRedundancy, bucket_redundancy
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy

@@ -7,7 +7,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from dwd.api.admin import shared_links
+from dwd.api.admin.rpc import browsing
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import Busy, InvalidArgument
@@ -44,23 +44,23 @@ async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
         try:
             assert await statuses() == [200, 200]
             context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=lambda *_: soon())
-            await shared_links.revoke(context, shared_links.id_of(links[0]), by="op")
+            await browsing.revoke(context, browsing.id_of(links[0]), by="op")
             assert await statuses() == [403, 200]
         finally:
             await server.stop(0.1)
 
 
 async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(shared_links, "REVOKED_MAX", 1)
+    monkeypatch.setattr(browsing, "REVOKED_MAX", 1)
     async with dr_node(tmp_path) as node:
         wall = ManualClock()
         clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=wall.unix_ms)
         context = SimpleNamespace(meta=node.parts.meta, clock=clock, deadline=lambda *_: soon())
         with pytest.raises(InvalidArgument):
-            await shared_links.revoke(context, "http://s3/bkt/k", by="op")
+            await browsing.revoke(context, "http://s3/bkt/k", by="op")
         for _ in range(2):
-            await shared_links.revoke(context, "a" * 24, by="op")
+            await browsing.revoke(context, "a" * 24, by="op")
         with pytest.raises(Busy):
-            await shared_links.revoke(context, "b" * 24, by="op")
-        wall.advance(shared_links.LINK_SECONDS_MAX + 3_601)
-        await shared_links.revoke(context, "b" * 24, by="op")
+            await browsing.revoke(context, "b" * 24, by="op")
+        wall.advance(browsing.LINK_SECONDS_MAX + 3_601)
+        await browsing.revoke(context, "b" * 24, by="op")

@@ -26,6 +26,7 @@ from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Whole
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import calling
+from dwd.objects.settings import DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import devices_pb2, heal_pb2, layout_pb2, lifecycle_pb2, profiles_pb2
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from tests.fakes.memory_transport import MemoryNetwork
@@ -248,7 +249,8 @@ async def test_older_verbs_are_checked_and_kept_in_the_same_history(desk: Desk) 
             assert (await DevicesServicer(context).SetScrubPeriod(period, call)).days == holding
         await LifecycleServicer(context).SetLifecycleDay(lifecycle_pb2.SetLifecycleDayRequest(seconds=60), call)
         await LayoutsServicer(context).SetLayoutAutomatic(layout_pb2.SetLayoutAutomaticRequest(), call)
-    assert (await keys.set_defaults(context, compression=3, encryption="on", by="operator/ann")).encryption
+    await keys.set_defaults(context, compression=3, encryption="on", by="operator/ann")
+    assert DEFAULT_ENCRYPTION.of(context.meta.view.topology())
     await storage_classes.set_storage_class(context, "GLACIER", "rs-6-3", by="operator/ann")
     assert [(version, name, after) for version, _, name, _, after in await desk.history()] == [
         (8, "storage_class.GLACIER", "rs-6-3"),
