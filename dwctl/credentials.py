@@ -56,14 +56,14 @@ def now_unix_ms() -> int:
     return int(time.time() * 1000)
 
 
-def load_credentials(context: ClusterContext, *, now_ms: int | None = None) -> Credentials:
+def load_credentials(context: ClusterContext) -> Credentials:
     """Returns the operator's credentials once they have passed every local check.
 
     Raises InvalidArgument (missing, empty or damaged file), PermissionDenied (a key that others can read),
     Unauthenticated (mismatched, from another cluster, expired, not yet valid).
     """
     credentials = read_credentials(context)
-    check_dates(credentials, now_unix_ms() if now_ms is None else now_ms)
+    check_dates(credentials, now_unix_ms())
     return credentials
 
 

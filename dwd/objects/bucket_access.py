@@ -26,7 +26,7 @@ from dwd.objects.access.stored_format import (
     stored_ownership,
 )
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import require_expected_owner, visit
+from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import keep_document
 from dwd.objects.grantees import blocked, is_user, list_wanted
@@ -59,32 +59,28 @@ async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadli
 
 async def is_open(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
     """Whether policy or list let in everybody."""
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.GET_BUCKET_POLICY_STATUS)
-    rules = await context.rules.of(found.row)
+    row = await bucket_for(context, caller, Action.GET_BUCKET_POLICY_STATUS, bucket, deadline=deadline)
+    rules = await context.rules.of(row)
     listed = rules.ownership is not Ownership.ENFORCED and not rules.block.ignore_public_acls and is_public(rules.acl)
     return rules.policy_is_public or listed
 
 
 async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.GET_BUCKET_ACL)
-    rules = await context.rules.of(found.row)
+    row = await bucket_for(context, caller, Action.GET_BUCKET_ACL, bucket, deadline=deadline)
+    rules = await context.rules.of(row)
     return OwnedAcl(owner=rules.owner, acl=rules.acl)
 
 
 async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.PUT_BUCKET_ACL)
-    owner = found.row.owner
-    wanted = await list_wanted(context, await context.rules.of(found.row), wish, owner, deadline=deadline)
+    row = await bucket_for(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
+    owner = row.owner
+    wanted = await list_wanted(context, await context.rules.of(row), wish, owner, deadline=deadline)
     private = wanted == canned_acl(Canned.PRIVATE, owner, owner)
     await keep_document(context, bucket, ACL, b"" if private else encode_acl(wanted), deadline=deadline)
 
 
 async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.GET_BUCKET_OWNERSHIP_CONTROLS)
+    await bucket_for(context, caller, Action.GET_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     stored = stored_ownership(context.rules.documents(bucket))
     if stored is None:
         raise NotFound("objects.no_ownership", "The bucket ownership controls were not found", bucket=bucket)
@@ -94,8 +90,7 @@ async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: 
 async def set_ownership(
     context: Context, caller: Caller, bucket: str, wanted: Ownership | None, *, deadline: float
 ) -> None:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.PUT_BUCKET_OWNERSHIP_CONTROLS)
+    await bucket_for(context, caller, Action.PUT_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     if wanted is Ownership.ENFORCED and ACL in context.rules.documents(bucket):
         raise InvalidArgument(
             "objects.acl_in_the_way",
@@ -107,8 +102,7 @@ async def set_ownership(
 
 
 async def public_access_block(context: Context, caller: Caller, bucket: str, *, deadline: float) -> PublicAccessBlock:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.GET_BUCKET_PUBLIC_ACCESS_BLOCK)
+    await bucket_for(context, caller, Action.GET_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     stored = stored_block(context.rules.documents(bucket))
     if stored is None:
         raise NotFound(
@@ -120,8 +114,7 @@ async def public_access_block(context: Context, caller: Caller, bucket: str, *, 
 async def set_public_access_block(
     context: Context, caller: Caller, bucket: str, wanted: PublicAccessBlock | None, *, deadline: float
 ) -> None:
-    found = await visit(context, caller, bucket, deadline=deadline)
-    found.require(Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK)
+    await bucket_for(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     document = REMOVED if wanted is None else encode_block(wanted)
     await keep_document(context, bucket, BLOCK, document, deadline=deadline)
 
@@ -131,7 +124,7 @@ async def _require_keeper(context: Context, caller: Caller, bucket: str, action:
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)
     if not (caller.admin or caller.user == row.owner):
-        (await visit(context, caller, bucket, deadline=deadline)).require(action)
+        await bucket_for(context, caller, action, bucket, deadline=deadline)
 
 
 async def _require_users(context: Context, read: Policy, *, deadline: float) -> None:

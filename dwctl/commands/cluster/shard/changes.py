@@ -9,7 +9,7 @@ import typer
 from dwctl.commands.cluster.shard.status import ShardArgument
 from dwctl.jobs import ForceFirstJobFlags, run_job
 from dwctl.output import Output
-from dwctl.session import Client, ContextOption, admin
+from dwctl.session import Client
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
 app = typer.Typer()
@@ -31,26 +31,23 @@ def split(
 
 
 @app.command(epilog="Example: dwctl shard merge 2")
-def merge(sink: Output, flags: ForceFirstJobFlags, shard: ShardArgument, context: ContextOption = None) -> None:
+def merge(client: Client, sink: Output, flags: ForceFirstJobFlags, shard: ShardArgument) -> None:
     """Merge a shard with the one that follows it in `dwctl shard list`."""
-    with admin(context) as client:
-        arguments = {"shard": str(shard)}
-        run_job(client, sink, "shard.merge", arguments, flags)
+    run_job(client, sink, "shard.merge", {"shard": str(shard)}, flags)
 
 
 @app.command(epilog="Example: dwctl shard move 1 --from n1 --to n6; dwctl shard move 1 --from n1")
 def move(
+    client: Client,
     sink: Output,
     flags: ForceFirstJobFlags,
     shard: ShardArgument,
     source: Annotated[str, typer.Option("--from", metavar="NODE", help="The voter that gives up its replica.")],
     target: Annotated[str, typer.Option("--to", metavar="NODE", help="Default: the emptiest node that fits.")] = "",
-    context: ContextOption = None,
 ) -> None:
     """Move one replica of a shard to another node while the shard serves."""
-    with admin(context) as client:
-        arguments = {"shard": str(shard), "from": source, **({"to": target} if target else {})}
-        run_job(client, sink, "shard.move", arguments, flags)
+    arguments = {"shard": str(shard), "from": source, **({"to": target} if target else {})}
+    run_job(client, sink, "shard.move", arguments, flags)
 
 
 def _key_hex(at: str) -> str:

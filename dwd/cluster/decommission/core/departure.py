@@ -55,11 +55,7 @@ class Departure:
     refusals: tuple[str, ...]
     shortages: tuple[str, ...]
     blockers: tuple[str, ...]
-    groups: tuple[GroupChange, ...]
     arrivals: tuple[Arrival, ...]
-    survivals: tuple[Survival, ...]
-    layout: Layout | None
-    """The resulting layout, or None if there is nothing to place."""
     bytes: int
 
 
@@ -81,10 +77,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
         refusals=tuple(refusals),
         shortages=tuple(_without_room(facts, arrivals)),
         blockers=tuple(_blockers(facts, node)),
-        groups=changes,
         arrivals=arrivals,
-        survivals=survivals,
-        layout=after,
         bytes=facts.held_bytes,
     )
 

@@ -30,7 +30,6 @@ class GroupFacts:
     leader: NodeId
     configuration: Configuration
     working: frozenset[NodeId]
-    pinned: bool = False
 
     @property
     def name(self) -> str:

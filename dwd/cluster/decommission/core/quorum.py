@@ -23,7 +23,6 @@ class GroupChange:
     group: GroupId
     name: str
     votes: bool
-    leads: bool
     takes_over: tuple[NodeId, ...]
     """Voters that are none now."""
     voting_after: frozenset[NodeId]
@@ -58,7 +57,6 @@ def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFact
         group=group.group,
         name=group.name,
         votes=node in before,
-        leads=group.leader == node,
         takes_over=tuple(sorted(after - before)),
         voting_after=after,
         voters_before=len(before),

@@ -69,5 +69,4 @@ def _group(told: consensus_pb2.RaftGroup) -> GroupFacts:
         leader=NodeId(parse_hex_id(told.leader)) if told.leader else NodeId(0),
         configuration=Configuration(members=members),
         working=frozenset(NodeId(parse_hex_id(m.node)) for m in told.members if m.state in SOUND),
-        pinned=told.membership == "pinned",
     )
