@@ -67,7 +67,7 @@ class Past:
                 found.setdefault(series.labels.get(by, ""), {})[name] = series.points[-1].value
         return found
 
-    def course(self, name: str, node: str = "") -> list[float | None]:
+    def timeline(self, name: str, node: str = "") -> list[float | None]:
         """Returns the values over time. A node that ran and counted nothing has 0, and one that did not run a gap."""
         ran, found = self._values("cores", node), self._values(name, node)
         return [None if up is None else (found[n] if found else None) or 0.0 for n, up in enumerate(ran)]
@@ -114,7 +114,7 @@ def head(past: Past, width: int) -> Iterator[Line]:
     total = past.figures("").get("", {})
     for label, name, render, unit, style in _HEAD:
         cell = render(total.get(name, None if name == "p99" else 0.0))
-        drawn = _drawn(past.course(name), width - LABEL_CHARS - 1)
+        drawn = _drawn(past.timeline(name), width - LABEL_CHARS - 1)
         yield [(f" {label:<10}", "dim"), (f"{cell.text:>7}", "bold"), (f"{unit:<6}", "dim"), (drawn, style)]
 
 
@@ -124,7 +124,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
         row = (
             *(Cell(name, "bold"), *_gateway(of), cells.size(of.get("received", 0)), cells.size(of.get("sent", 0))),
             *(cells.share(of.get("cores")), cells.size(of.get("memory"))),
-            Cell(_drawn(past.course("requests", name), NODE_CELLS), "cyan"),
+            Cell(_drawn(past.timeline("requests", name), NODE_CELLS), "cyan"),
         )
         nodes.append(Row(key=name, cells=row))
     operations = (

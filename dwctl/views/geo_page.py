@@ -50,7 +50,7 @@ def comparisons(found: Iterable[geo_pb2.BucketComparison]) -> Table:
     columns = ("bucket", "region", _STATE, Column(name="versions", is_number=True, rank=1), *roots, "differences")
     rows = (
         (
-            *(one.bucket or "-", one.region, verdict(one)),
+            *(one.bucket or "-", one.region, comparison_state(one)),
             f"{one.versions_here} / {one.versions_there}" if one.root_here else "-",
             *(one.root_here or "-", one.root_there or "-", one.trouble or _counts(one)),
         )
@@ -59,7 +59,7 @@ def comparisons(found: Iterable[geo_pb2.BucketComparison]) -> Table:
     return table("buckets that another region holds too", columns, rows)
 
 
-def verdict(one: geo_pb2.BucketComparison) -> str:
+def comparison_state(one: geo_pb2.BucketComparison) -> str:
     """Returns equal, under way, different or unknown."""
     if one.equal:
         return "equal"

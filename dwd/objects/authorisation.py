@@ -16,7 +16,7 @@ from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Decision, Reason, Request, decide
-from dwd.objects.access.facts import NOTHING_SAID, Said, context_of, existing_tags_said
+from dwd.objects.access.facts import NOTHING_SAID, Said, context_of, existing_tag_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.prefixes import allows_all
 from dwd.objects.access.principals import Principal
@@ -118,7 +118,7 @@ class BucketAccess:
         if headers is not None:
             found = decode_object(headers.access, self.row.owner)
             found = replace(found, owner=initiator) if initiator else found
-            said = {**said, **existing_tags_said(headers.tags)}
+            said = {**said, **existing_tag_keys(headers.tags)}
         principal = Principal(user=self.caller.user, admin=self.caller.admin)
         request = Request(
             action=action,

@@ -10,9 +10,9 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.malformed import PolicyRule, malformed
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
+from dwd.objects.access.policy_errors import PolicyRule, malformed
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
 from dwd.objects.access.stored_format import (
     ACL,
@@ -35,7 +35,7 @@ from dwd.runtime.turns import in_turns
 
 
 async def policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
-    await _require_keeper(context, caller, bucket, Action.GET_BUCKET_POLICY, deadline=deadline)
+    await _require_policy_access(context, caller, bucket, Action.GET_BUCKET_POLICY, deadline=deadline)
     document = context.rules.documents(bucket).get(POLICY)
     if document is None:
         raise NotFound("objects.no_policy", "The bucket policy does not exist", bucket=bucket)
@@ -43,7 +43,7 @@ async def policy(context: Context, caller: Caller, bucket: str, *, deadline: flo
 
 
 async def set_policy(context: Context, caller: Caller, bucket: str, document: bytes, *, deadline: float) -> None:
-    await _require_keeper(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
+    await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     read = await in_turns(read_policy(document, bucket))
     await _require_users(context, read, deadline=deadline)
     block = stored_block(context.rules.documents(bucket))
@@ -53,7 +53,7 @@ async def set_policy(context: Context, caller: Caller, bucket: str, document: by
 
 
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
-    await _require_keeper(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
+    await _require_policy_access(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
     await keep_document(context, bucket, POLICY, b"", deadline=deadline)
 
 
@@ -119,7 +119,9 @@ async def set_public_access_block(
     await keep_document(context, bucket, BLOCK, document, deadline=deadline)
 
 
-async def _require_keeper(context: Context, caller: Caller, bucket: str, action: Action, *, deadline: float) -> None:
+async def _require_policy_access(
+    context: Context, caller: Caller, bucket: str, action: Action, *, deadline: float
+) -> None:
     """The owner and administrators may always handle the policy, also one that locks them out or cannot be read."""
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)

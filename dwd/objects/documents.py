@@ -93,7 +93,7 @@ async def keep_document(
     """Stores the document without an access check. On return, the local control state has it."""
     require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
-        _require_told_by_feed(document)
+        _require_feed_events(document)
         document = with_legacy_names(document)
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := incompatible_setting(federation.charter, pact, {kind: document})):
@@ -114,16 +114,16 @@ async def keep_document(
             if not looks or error.code != "meta.document_changed":
                 raise
     if before is not None:
-        changed(kind, _told(kind, before), _told(kind, document))
+        changed(kind, _audit_text(kind, before), _audit_text(kind, document))
     await context.meta.refresh_view(deadline=deadline)
 
 
-def _require_told_by_feed(rules: bytes) -> None:
+def _require_feed_events(rules: bytes) -> None:
     if not all(OFFERED_BY_FEED.issuperset(rule.events) for rule in decode_rules(rules)):
         raise upgrade_under_way()
 
 
-def _told(kind: str, document: bytes) -> str:
+def _audit_text(kind: str, document: bytes) -> str:
     """Returns a document as the audit log keeps it. The path of a webhook may be its secret."""
     if document and (kind == NOTIFICATION or len(document) > TEXT_BYTES_MAX):
         return f"sha256:{sha256(document).hexdigest()}"

@@ -16,7 +16,7 @@ from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.middleware.current import changed, is_serving
 from dwd.objects.access.actions import Action
-from dwd.objects.access.facts import NOTHING_SAID, Said, hold_said, retention_said
+from dwd.objects.access.facts import NOTHING_SAID, Said, legal_hold_keys, retention_keys
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.class_retention import (
     changing,
@@ -203,10 +203,10 @@ async def lock_version(
         at.require(
             Action.PUT_OBJECT_RETENTION,
             key,
-            said=retention_said(retention.mode.name, retention.until_unix_ms, context.clock.unix_ms()),
+            said=retention_keys(retention.mode.name, retention.until_unix_ms, context.clock.unix_ms()),
         )
     if hold is not None:
-        at.require(Action.PUT_OBJECT_LEGAL_HOLD, key, said=hold_said(hold=hold))
+        at.require(Action.PUT_OBJECT_LEGAL_HOLD, key, said=legal_hold_keys(hold=hold))
     if bypass:
         at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     if not at.row.object_lock:

@@ -23,7 +23,7 @@ from dwd.objects.access.acl import Canned, canned_acl
 from dwd.objects.access.actions import actions_like
 from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import RequestFacts, context_of, existing_tags_said
+from dwd.objects.access.facts import RequestFacts, context_of, existing_tag_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
@@ -113,7 +113,7 @@ class Scenario:
         key = more.pop(0) if more and "=" not in more[0] else None
         found, tags = self.objects.get(key or "", (None, {}))
         principal = principal_of(who)
-        said = {**existing_tags_said(tags), **said_of(more)}
+        said = {**existing_tag_keys(tags), **said_of(more)}
         context = context_of(facts_of(more), principal, self.rules.owner, said)
         (wanted,) = actions_like(f"s3:{action}")
         request = Request(action=wanted, principal=principal, context=context, bucket=self.bucket, key=key, found=found)

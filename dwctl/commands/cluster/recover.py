@@ -148,12 +148,12 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
         return
     print_line("")
     for group in found.groups:
-        print_line(f"group {group.group} ({group.kind}): {verdict(group)}")
+        print_line(f"group {group.group} ({group.kind}): {outcome_text(group)}")
     print_line("")
     print_line(f"plan {found.hash}")
 
 
-def verdict(group: consensus_pb2.LostGroup) -> str:
+def outcome_text(group: consensus_pb2.LostGroup) -> str:
     """What is kept and what may be lost of one group."""
     if not group.chosen:
         return "no survivor holds its data: nothing of it can be saved"

@@ -97,7 +97,7 @@ def run(
         if dry_run or not yes:
             found = client.ask(client.runbooks.RehearseRunbook, order, seconds=REHEARSE_SECONDS)
             if dry_run or not sink.as_json:
-                _show(found, sink, _verdict(found))
+                _show(found, sink, _dry_run_summary(found))
             if dry_run and found.outcome:
                 raise SafetyRefused("runbook.would_fail", f"the run would fail at {found.outcome}")
             if dry_run:
@@ -217,7 +217,7 @@ def _show(found: pb.RunbookRun, sink: Output, last: str) -> None:
     sink.value(page.document(found), f"\n{last}")
 
 
-def _verdict(found: pb.RunbookRun) -> str:
+def _dry_run_summary(found: pb.RunbookRun) -> str:
     words = {"done": "checked", "planned": "planned", "unsure": "known only in a real run", "failed": "FAILED"}
     states = [step.state for step in found.steps]
     counts = ", ".join(f"{states.count(state)} {word}" for state, word in words.items() if state in states)

@@ -123,7 +123,7 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
     except KeyboardInterrupt:
         sink.interrupted("the copy has stopped, and what it copied stays", "the same command goes on from there")
         raise
-    _tell(tally, spec, time.monotonic() - began, sink)
+    _print_summary(tally, spec, time.monotonic() - began, sink)
     if tally.failed:
         raise tally.incomplete()
 
@@ -176,7 +176,7 @@ def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
     return Download(tree=Tree(root), bucket=bucket, tally=tally, dry_run=spec.dry_run, only=only)
 
 
-def _tell(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> None:
+def _print_summary(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> None:
     amount = f"{counted(tally.copied, 'file', commas=True)}, {format_bytes(tally.copied_bytes)}"
     parts = [f"would copy {amount}" if spec.dry_run else f"copied {amount} in {format_duration(seconds)}"]
     parts += [f"{tally.same:,} unchanged"] if tally.same else []

@@ -122,7 +122,7 @@ def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "",
     if bucket and not found.comparisons:
         raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
     _print_comparisons(sink, found)
-    verdicts = {geo_page.verdict(one) for one in found.comparisons} - {"equal"}
+    verdicts = {geo_page.comparison_state(one) for one in found.comparisons} - {"equal"}
     if verdicts == {"under way"}:
         sink.note("nothing is lost: changes are merely under way; `dwctl geo sync --wait` waits for them")
     if any(one.missing for one in found.comparisons):

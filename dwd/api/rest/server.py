@@ -286,7 +286,7 @@ class RestServer:
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> MountRequest:
         record.operation = "console"
-        self._require_room()
+        self._require_capacity()
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
@@ -303,9 +303,9 @@ class RestServer:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
             self.clients.add(record.request_id)
             record.trace = sampling.begin_request(self._clock)
-        self._require_room()
+        self._require_capacity()
 
-    def _require_room(self) -> None:
+    def _require_capacity(self) -> None:
         if self._active > self._options.requests_max:
             telemetry.limited("requests")
             raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")

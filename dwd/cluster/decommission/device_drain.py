@@ -47,7 +47,7 @@ class DeviceDrainKind:
         takers = [view for view in self._survey.topology.devices().values() if _takes(view, row.device)]
         if not takers:
             raise SafetyRefused("device.no_other", "no other device takes data", hint="add a device or a node first")
-        warnings = await self._room(takers, held, force=force) + await self._goals(row.device, force=force)
+        warnings = await self._check_space(takers, held, force=force) + await self._goals(row.device, force=force)
         name = named(topology, row)
         return JobPlan(
             steps=("stop giving it anything new", "move its data"),
@@ -59,7 +59,7 @@ class DeviceDrainKind:
             details=encode_device(row, name),
         )
 
-    async def _room(self, takers: list[DeviceView], held: Remaining, *, force: bool) -> tuple[str, ...]:
+    async def _check_space(self, takers: list[DeviceView], held: Remaining, *, force: bool) -> tuple[str, ...]:
         """Raises SafetyRefused if the other devices lack the space for its data."""
         spaces = await self._survey.fleet.spaces()
         free = sum(spaces[view.device].free for view in takers if view.device in spaces)

@@ -6,13 +6,13 @@ from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.base.version import VERSION
 from dwd.blocks.healing.context import HealContext
-from dwd.cluster.events.elections import Elections, Winning
+from dwd.cluster.events.elections import Elections, ElectionSource
 from dwd.cluster.events.repairs import Repairs
 from dwd.cluster.events.reporter import Reporter, Start
 from dwd.meta.client import MetaClient
 
 
-def reporter(node: NodeId, meta: MetaClient, host: Winning, healing: HealContext, clock: Clock) -> Reporter:
+def reporter(node: NodeId, meta: MetaClient, host: ElectionSource, healing: HealContext, clock: Clock) -> Reporter:
     boot = meta.random_id()
     sources = (
         Start(node=node, version=VERSION, boot=boot),

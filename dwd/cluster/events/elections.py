@@ -33,7 +33,7 @@ ARRIVALS = ("node.joined", "node.up", "failover.ended")
 """Kinds of events after which a node is given something to lead."""
 
 
-class Winning(Protocol):
+class ElectionSource(Protocol):
     """What elections need of `dwd.raft.host.host.Host`."""
 
     def take_elections(self) -> Mapping[GroupId, Election]: ...
@@ -52,7 +52,7 @@ class _Won:
 class Elections:
     """A `Source`."""
 
-    def __init__(self, *, node: NodeId, host: Winning) -> None:
+    def __init__(self, *, node: NodeId, host: ElectionSource) -> None:
         self._node, self._host = node, host
         self._won: dict[NodeId, _Won] = {}
 

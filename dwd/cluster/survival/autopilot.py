@@ -67,7 +67,7 @@ class Autopilot:
         for row in due[:PLANNED_MAX]:
             self._waiting_since = now
             if objection := await self._objection(row):
-                await self._tell("autopilot.refused", row, f"Autopilot leaves {row.name} alone: {objection}")
+                await self._record_event("autopilot.refused", row, f"Autopilot leaves {row.name} alone: {objection}")
             else:
                 await self._remove(row)
                 break
@@ -94,14 +94,14 @@ class Autopilot:
         still = dead_nodes(topology, self._jobs.live(), self._now_ms())
         if any(one.row == row and not one.waits_for for one in still):
             since = format_time(stamp_ms(row.liveness_since))
-            await self._tell(
+            await self._record_event(
                 "autopilot.decided", row, f"Autopilot removes {row.name}, which has been down since {since}"
             )
             await self._jobs.start(
                 RemoveKind.name, {"node": row.name}, agreed="", force=False, asked_by=ASKER, deadline=self._soon()
             )
 
-    async def _tell(self, kind: str, row: NodeRow, text: str) -> None:
+    async def _record_event(self, kind: str, row: NodeRow, text: str) -> None:
         about = subjects.node(row.name)
         event = RecordEvent(
             kind=kind,

@@ -74,14 +74,14 @@ class Maintenance:
             if row is not None and absence.holds(now_ms):
                 continue
             if row is not None and absence.kind is AbsenceKind.MAINTENANCE:
-                await self._tell_end(absence, row)
+                await self._record_end(absence, row)
                 if row.liveness is Liveness.DOWN:
                     continue
             with suppress(Conflict):  # an operator has renewed it
                 await self._meta.control(absence.withdrawal(), deadline=self._soon())
         return Progress.IDLE
 
-    async def _tell_end(self, absence: Absence, row: NodeRow) -> None:
+    async def _record_end(self, absence: Absence, row: NodeRow) -> None:
         if absence in self._told:
             return
         ran_out, about = bool(absence.notice.seconds), subjects.node(row.name)

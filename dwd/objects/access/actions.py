@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from enum import Enum
 
-from dwd.objects.access.malformed import PolicyRule, malformed
 from dwd.objects.access.patterns import Pattern, parts_of
+from dwd.objects.access.policy_errors import PolicyRule, malformed
 
 _PREFIX = "s3:"
 

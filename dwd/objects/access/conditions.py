@@ -17,7 +17,7 @@ from enum import Enum
 from dwd.base.frozen import frozen
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
-from dwd.objects.access.malformed import PolicyRule, malformed
+from dwd.objects.access.policy_errors import PolicyRule, malformed
 from dwd.objects.access.texts import Match, match_of
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 

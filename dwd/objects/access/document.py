@@ -18,9 +18,9 @@ from dwd.base.work import Work, finish
 from dwd.objects.access.actions import Action, actions_like
 from dwd.objects.access.conditions import Condition, read_condition
 from dwd.objects.access.keys import goes_with
-from dwd.objects.access.malformed import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
+from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed
 from dwd.objects.access.principals import read_principals
 from dwd.objects.access.texts import match_of
 

@@ -60,17 +60,17 @@ def context_of(facts: RequestFacts, principal: Principal, owner: str, said: Said
     return Context(find)
 
 
-def tags_said(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+def request_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
     """Tags that a request gives an object, for `context_of`."""
     return {"s3:requestobjecttagkeys": tuple(tags), **_by_tag("s3:requestobjecttag/", tags)}
 
 
-def existing_tags_said(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+def existing_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
     """Tags that an object has, for `context_of`."""
     return _by_tag("s3:existingobjecttag/", tags)
 
 
-def retention_said(mode: str, until_unix_ms: int, unix_ms: int) -> Said:
+def retention_keys(mode: str, until_unix_ms: int, unix_ms: int) -> Said:
     """What a request for retention says in its body, for `context_of`."""
     until = datetime.fromtimestamp(until_unix_ms / 1_000, UTC).isoformat()
     return {
@@ -80,7 +80,7 @@ def retention_said(mode: str, until_unix_ms: int, unix_ms: int) -> Said:
     }
 
 
-def hold_said(*, hold: bool) -> Said:
+def legal_hold_keys(*, hold: bool) -> Said:
     """The same of a legal hold."""
     return {"s3:object-lock-legal-hold": ("ON" if hold else "OFF",)}
 
@@ -101,7 +101,7 @@ def _of_request(facts: RequestFacts, key: str) -> tuple[str, ...]:
     name = key.partition(":")[2]
     if name.startswith("requestobjecttag"):
         tags = facts.headers.get("x-amz-tagging", "")
-        return tags_said(dict(parse_qsl(tags, keep_blank_values=True))).get(key, ())
+        return request_tag_keys(dict(parse_qsl(tags, keep_blank_values=True))).get(key, ())
     if name in _PARAMETERS:
         return (facts.query[name],) if name in facts.query else ()
     header = f"x-amz-{name}" if name.startswith("object-lock-") else name

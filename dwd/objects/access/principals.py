@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 from dwd.base.frozen import frozen
-from dwd.objects.access.malformed import PolicyRule, malformed
+from dwd.objects.access.policy_errors import PolicyRule, malformed
 
 EVERYONE = "*"
 

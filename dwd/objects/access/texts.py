@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from dwd.base.frozen import frozen
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
-from dwd.objects.access.malformed import PolicyRule, malformed
 from dwd.objects.access.patterns import Part, Pattern, parts_of
+from dwd.objects.access.policy_errors import PolicyRule, malformed
 
 _VARIABLE = re.compile(r"\$\{([^{}]*)\}")
 _WITH_DEFAULT = re.compile(r"([^,]*),\s*'([^']*)'\s*")

@@ -76,14 +76,14 @@ class FeedSender:
     async def send(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
         """Sends a page of a shard without an outbox, and returns whether there may be more. `rules` are by bucket."""
         self.finished.discard(group)
-        return await self._tell(group, webhook, rules, {})
+        return await self._send_page(group, webhook, rules, {})
 
     async def finish(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
         """Does the same for the changes from before the shard's subscriptions. At their end it removes the cursor."""
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
         if (await self._meta.read_group(group, query, deadline=self._soon())).value:
             recorded = await subscriptions(self._meta, group, deadline=self._soon())
-            more = await self._tell(group, webhook, rules, recorded)
+            more = await self._send_page(group, webhook, rules, recorded)
             if more or any(group in self._meta.holders(bucket) for bucket in rules.keys() - recorded.keys()):
                 return more
             await self._keep(group, b"")
@@ -96,7 +96,7 @@ class FeedSender:
         for group in set(led) - self.finished:
             await self._keep(group, b"")
 
-    async def _tell(
+    async def _send_page(
         self,
         group: GroupId,
         webhook: Webhook,

@@ -101,14 +101,14 @@ class NotifyWorker:
         async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
             try:
-                while await self._tell(name, state):
+                while await self._send_page(name, state):
                     if self._clock.monotonic() >= until:
                         return True
             except Exception as error:  # noqa: BLE001 - `work` raises it
                 self._trouble.append(error)
             return False
 
-    async def _tell(self, name: str, state: WebhookDestination) -> bool:
+    async def _send_page(self, name: str, state: WebhookDestination) -> bool:
         """Sends one page to the webhook, unless it is backing off. Returns whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
         rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)

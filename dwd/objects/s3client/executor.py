@@ -103,7 +103,7 @@ class RequestExecutor:
         """Returns a successful response. Raises the error of any other."""
         detours = 0
         while True:
-            await self._server.breathe()
+            await self._server.await_throttle()
             keys = await self._credentials.keys()
             now = self._server.clock.unix_ms() // 1_000
             signed = self._signer.sign(request, self._place, keys, unix_seconds=now)

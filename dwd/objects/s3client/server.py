@@ -79,7 +79,7 @@ class Server:
     async def close(self) -> None:
         await self._session.close()
 
-    async def breathe(self) -> None:
+    async def await_throttle(self) -> None:
         """Wait as long as the server wants to be left alone."""
         seconds = self.throttle.wait_seconds(self.clock.monotonic())
         if seconds:

@@ -30,7 +30,7 @@ PUT_BYTES_MAX = 5 * GIB
 PARTS_AT_ONCE = 3
 
 
-class Passing:
+class MeteredBody:
     """A body whose bytes are told as they pass. Implements `KnowsMd5`; `reread` reads the bytes for their MD5."""
 
     def __init__(
@@ -102,7 +102,7 @@ class Copier:
             if wanted.size and not reader.verifies:
                 return False
             headers = copied_headers(reader.info, modified_unix_ms=wanted.modified_unix_ms)
-            body = Passing(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
+            body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         return True
 
@@ -136,7 +136,7 @@ class Copier:
         async def one(number: int) -> None:
             span = spans[number - 1]
             async with self._opened(wanted, span) as reader:
-                body = Passing(reader, self._passing, lambda: self._md5(wanted, span, counted=False))
+                body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, span, counted=False))
                 parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)

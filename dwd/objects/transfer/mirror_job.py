@@ -107,7 +107,7 @@ class MirrorKind:
                 if following.next_ms <= self._now():
                     following = self._running[job.id] = await self._look(job, spec, following)
                 while (left := (following.next_ms - self._now()) / 1_000) > 0:
-                    await job.report(blocker=_told(following), cursor=encode_status(following))
+                    await job.report(blocker=_blocker_text(following), cursor=encode_status(following))
                     await job.wait(min(left, REST_SECONDS))
         finally:
             del self._running[job.id]
@@ -191,7 +191,7 @@ class MirrorKind:
         return self._places.clock.unix_ms()
 
 
-def _told(following: MirrorStatus) -> str:
+def _blocker_text(following: MirrorStatus) -> str:
     """What a mirror waits for, in words."""
     parts = [f"the next look at {iso_date(following.next_ms)}"]
     if following.in_step_ms:

@@ -143,7 +143,8 @@ class RegionProber:
                 self._anti_entropy.doubt(peer.number)
         healing = self._anti_entropy.is_healing
         mine = tuple(
-            replace(observations[one.number], arrears=self._arrears(one), healing=healing(one.number)) for one in others
+            replace(observations[one.number], arrears=self._total_backlog(one), healing=healing(one.number))
+            for one in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
         report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=promised_ms)
@@ -182,7 +183,7 @@ class RegionProber:
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
 
-    def _arrears(self, region: Region) -> Arrears | None:
+    def _total_backlog(self, region: Region) -> Arrears | None:
         if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
             return None
         return total_backlog((one for one in self._lag.backlogs if one.region == region.number), self._clock.unix_ms())

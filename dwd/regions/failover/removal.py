@@ -74,7 +74,7 @@ class RegionRemoveKind:
         def note(code: str, danger: str, advice: str) -> None:
             found.append(job_spec.overridden(code, danger, advice, force=force))
 
-        if broken := ", ".join(_broken_pacts(charter, region)):
+        if broken := ", ".join(_broken_strong_buckets(charter, region)):
             danger = f"these strong buckets would lose their majority or their second copy: {broken}"
             note("failover.strong_voter", danger, "run `dwctl geo bucket NAME --consistency local` first")
         if region.witness:
@@ -107,7 +107,7 @@ class RegionRemoveKind:
         return standing.is_settled
 
 
-def _broken_pacts(charter: FederationConfig, region: Region) -> list[str]:
+def _broken_strong_buckets(charter: FederationConfig, region: Region) -> list[str]:
     """Returns the strong buckets that cannot keep their promise without the region."""
     left = {one.number for one in charter.members()} - {region.number}
     return [

@@ -98,7 +98,7 @@ class SeedKind:
                 left = max(left, found.arrears.bytes)
                 if found.accounts_differ:
                     blocker = f"{source.name} has yet to send {job_spec.lacking(found)}"
-            if not blocker and (bucket := self._borrowing((await self._federation()).own)):
+            if not blocker and (bucket := self._bucket_reading_through((await self._federation()).own)):
                 blocker = f"bucket {bucket} still reads through to other regions"
             left = left if blocker else 0
             total = max(total, left)
@@ -123,7 +123,7 @@ class SeedKind:
                 return
             await job.wait(LOOK_SECONDS)
 
-    def _borrowing(self, own: Region) -> str:
+    def _bucket_reading_through(self, own: Region) -> str:
         """Returns a bucket whose reads would still fail without the other regions, or nothing."""
         view = self._parts.meta.view
         for row in view.buckets() if own.seeding else ():

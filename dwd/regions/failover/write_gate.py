@@ -160,8 +160,8 @@ class WriteGate:
             mark=mark,
             arrears=total_backlog(owed, self._clock.unix_ms()),
             accounts_differ=not all(equal),
-            stranded=_told(stranded, asker),
-            clashing=_told(clashing, asker),
+            stranded=_bucket_names(stranded, asker),
+            clashing=_bucket_names(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
 
@@ -193,5 +193,5 @@ class WriteGate:
         return self._clock.monotonic() + STANDING_SECONDS
 
 
-def _told(buckets: list[str], asker: Region) -> tuple[str, ...]:
+def _bucket_names(buckets: list[str], asker: Region) -> tuple[str, ...]:
     return ("(a witness is not told their names)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

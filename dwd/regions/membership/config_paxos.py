@@ -98,7 +98,7 @@ class ConfigPaxos:
                 votes = await self._poll(federation, voters, ballot, believed, deadline)
                 if _carried(votes, base, ballot):
                     await self.learn(ballot.proposal, deadline=deadline)
-                    await self._tell(federation, Greeting(revision=proposed.revision, charter=ballot.proposal))
+                    await self._announce(federation, Greeting(revision=proposed.revision, charter=ballot.proposal))
                     if not unfinished:
                         return proposed
             highest = max(vote.promised for vote in votes)
@@ -210,7 +210,7 @@ class ConfigPaxos:
             )
         return votes
 
-    async def _tell(self, federation: Federation, greeting: Greeting) -> None:
+    async def _announce(self, federation: Federation, greeting: Greeting) -> None:
         async def tell(region: Region) -> None:
             with suppress(DwError):
                 await self._links.ask(region, greeting, deadline=self._clock.monotonic() + TELL_SECONDS)

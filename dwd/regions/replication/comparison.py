@@ -151,7 +151,7 @@ class Comparison:
         if self.on_unmatched is not None:
             await self.on_unmatched([one for at, one in after.items() if at not in theirs or theirs[at].dot != one.dot])
         if self.mend:
-            await self._mend([one for one in differences if one.cause is Cause.MISSING])
+            await self._repair([one for one in differences if one.cause is Cause.MISSING])
         return reached
 
     def _is_relayed(self, one: Difference) -> bool:
@@ -164,7 +164,7 @@ class Comparison:
         partial_sender = self.partial & other if one.lacked_here else self.partial - other
         return bool(partial_sender - {region_of(one.newer.dot)})
 
-    async def _mend(self, missing: Sequence[Difference]) -> None:
+    async def _repair(self, missing: Sequence[Difference]) -> None:
         for lacked_here in (False, True):
             if slots := tuple(one.newer.slot for one in missing if one.lacked_here == lacked_here):
                 ask = SendAgain(bucket=self.found.bucket, identity=self.identity, slots=slots)

@@ -90,7 +90,9 @@ class ObjectReplicator:
 
         async def send(first: int) -> None:
             batch = parcels[first : first + OFFERED_MAX]
-            async with self.room.holding(sum(one.weight for one in batch), deadline=self._patience(), line=Offer):
+            async with self.room.holding(
+                sum(one.weight for one in batch), deadline=self._transfer_deadline(), line=Offer
+            ):
                 answers[first : first + len(batch)] = await self._ask([self._with_what_opens(one) for one in batch])
 
         await for_each_concurrent(range(0, len(parcels), OFFERED_MAX), send, at_once=OFFERS_AT_ONCE)
@@ -126,7 +128,7 @@ class ObjectReplicator:
         return withheld if answer.reception is Reception.WANTED else answer
 
     async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
-        async with self.room.holding(placed.content.length, deadline=self._patience(), line=Offered):
+        async with self.room.holding(placed.content.length, deadline=self._transfer_deadline(), line=Offered):
             piece = await self._read(placed)
             return piece if isinstance(piece, Acknowledgement) else (await self._ask([replace(one, block=piece)]))[0]
 
@@ -136,7 +138,7 @@ class ObjectReplicator:
             return WANTED
         ends = list(accumulate(content.list_sizes))
         for placed in parcel.blocks:
-            async with self.room.holding(placed.content.length, deadline=self._patience(), line=OfferPiece):
+            async with self.room.holding(placed.content.length, deadline=self._transfer_deadline(), line=OfferPiece):
                 piece = await self._read(placed)
                 if isinstance(piece, Acknowledgement):
                     return piece
@@ -153,7 +155,7 @@ class ObjectReplicator:
                 )
                 await self.throttle.admit(self.region.number, len(piece.data))
                 with self._asking():
-                    answer = await self.links.ask(self.region, request, deadline=self._patience())
+                    answer = await self.links.ask(self.region, request, deadline=self._transfer_deadline())
             _SENT.add(len(piece.data), region=self.region.name)
             if answer != TAKEN:
                 return answer
@@ -164,7 +166,7 @@ class ObjectReplicator:
         sent = sum(len(piece.data) for one in versions if (piece := one.inline or one.block))
         await self.throttle.admit(self.region.number, sent)
         with self._asking():
-            answers = (await self.links.ask(self.region, offer, deadline=self._patience())).acknowledgements
+            answers = (await self.links.ask(self.region, offer, deadline=self._transfer_deadline())).acknowledgements
         if len(answers) != len(versions):
             raise Corrupt("geo.malformed", f"region {self.region.name} did not answer for each version")
         _SENT.add(sent, region=self.region.name)
@@ -212,7 +214,7 @@ class ObjectReplicator:
     def _soon(self) -> float:
         return self.context.clock.monotonic() + LOCAL_SECONDS
 
-    def _patience(self) -> float:
+    def _transfer_deadline(self) -> float:
         return self.context.clock.monotonic() + ASK_SECONDS + self.room.limit / BYTES_PER_SECOND_MIN
 
 

@@ -55,7 +55,7 @@ class RemoteUsage:
         """Returns, for the buckets that are not all here, what has to be added to this region's count; None where no
         region that holds one answers. Raises as `MetaClient` does.
         """
-        wanted = await self._lenders(buckets)
+        wanted = await self._buckets_by_region(buckets)
         here = await self._count({name for names in wanted.values() for name in names}, deadline)
         found: dict[str, list[Usage]] = {name: [] for name in here}
         soon = min(deadline, self._clock.monotonic() + COUNT_SECONDS)
@@ -85,7 +85,7 @@ class RemoteUsage:
         settings, federation = readable_replication(self._meta.view, bucket), self._meta.view.federation()
         return settings is not None and federation is not None and settings.holds(federation.own)
 
-    async def _lenders(self, buckets: Sequence[str]) -> dict[Region, list[str]]:
+    async def _buckets_by_region(self, buckets: Sequence[str]) -> dict[Region, list[str]]:
         view, federation = self._meta.view, self._meta.view.federation()
         wanted: dict[Region, list[str]] = {}
         for name in buckets:

@@ -85,7 +85,7 @@ class Proposer:
         with suppress(TimeoutError):
             async with asyncio.timeout(deadline - self._clock.monotonic()), turn:
                 chosen = await self._rounds(pact, key, motion, above, moved, deadline)
-                self._tell(pact, chosen)
+                self._announce(pact, chosen)
                 return chosen
         raise contended()
 
@@ -122,7 +122,7 @@ class Proposer:
         replies = await self._quorums.majority(pact, AskToVote(command=vote), deadline=deadline)
         return max((max(reply.vote.promised, vote.ballot) for reply in replies if not reply.granted), default=0)
 
-    def _tell(self, pact: Pact, chosen: EnactDecree) -> None:
+    def _announce(self, pact: Pact, chosen: EnactDecree) -> None:
         """Spares the other voters a round at their next read. Nobody waits for it, and nothing depends on it."""
         quorums = self._quorums
         others = [region for region in quorums.federation().others() if region.number in pact.voters]

@@ -57,7 +57,7 @@ class UnusedVotes:
 
     def warnings(self) -> Iterator[str]:
         """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
-        for pact in self._pacts():
+        for pact in self._strong_configs():
             if 2 * self._rows(pact) >= (self._limit(pact) or DEFAULT_ROWS):
                 yield f"{self._described(pact)}: {_REMEDY}"
 
@@ -84,7 +84,7 @@ class UnusedVotes:
 
     async def forget_ended(self) -> None:
         """Removes the counts of strong configs that have ended."""
-        pacts = self._pacts()
+        pacts = self._strong_configs()
         self._passes = {one.era: self._passes[one.era] for one in pacts if one.era in self._passes}
         for name in {one.name for one in self._counts.known(self._meta.view)}.difference(map(_name, pacts)):
             await self._counts.remove(name)
@@ -112,7 +112,7 @@ class UnusedVotes:
             return 0
         return max(DEFAULT_ROWS, min((one.objects for one in quotas if one.objects), default=0))
 
-    def _pacts(self) -> tuple[Pact, ...]:
+    def _strong_configs(self) -> tuple[Pact, ...]:
         return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts
 
 

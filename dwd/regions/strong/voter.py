@@ -41,7 +41,7 @@ class Voter:
         self._quorums.serve(AskToVote, self._vote)
         self._quorums.serve(AskToEnact, self._enact)
         self._quorums.serve(AskNews, self._news)
-        self._quorums.serve(AskMemory, self._standing)
+        self._quorums.serve(AskMemory, self._readiness)
         self._quorums.serve(AskToRecount, self._recount)
         self._quorums.serve(AskVotes, self._votes)
 
@@ -75,7 +75,7 @@ class Voter:
             news += (await self._meta.read_group(group, query, deadline=deadline)).news
         return NewsPage(news=first_page(news))
 
-    async def _standing(self, asking: Region, request: AskMemory) -> PactReadiness:
+    async def _readiness(self, asking: Region, request: AskMemory) -> PactReadiness:
         pact = self._admit(asking, request, request.bucket, request.era, witnesses=not request.without)
         self._memory.excuse(pact, request.without)
         if self._quorums.federation().own.number in pact.holders and not await self._quorums.is_founded(pact):

@@ -61,7 +61,7 @@ def export(
             for piece in pieces:
                 records, size = records + piece.records, size + stream.write(piece.data)
     fields = {"file": file, "format": form.value, "records": records, "size": size}
-    _tell(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
+    _print_summary(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
 
 
 def prove(
@@ -78,7 +78,7 @@ def prove(
     with blaming(file):
         write_whole(file, found.proof, mode=0o600)
     fields = {"file": str(file), "record": record}
-    _tell(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
+    _print_summary(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
 
 def exported(
@@ -98,7 +98,7 @@ def exported(
         tell(f"{STALE}\n")
 
 
-def _tell(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
+def _print_summary(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
     file, member = Path(fields["file"]), f"wrote {fields['file']}: {what}"
     verifier = file.with_name(VERIFIER)
     if with_verifier:

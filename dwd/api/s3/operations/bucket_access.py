@@ -12,7 +12,7 @@ from dwd.api.s3.core.bucket_access import (
 )
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.objects.access.document import require_size
-from dwd.objects.access.malformed import POLICY_BYTES_MAX
+from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
 
 
 async def handle_get_policy(exchange: Exchange) -> Reply:

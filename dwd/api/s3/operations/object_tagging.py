@@ -14,7 +14,7 @@ from dwd.api.s3.core.versions import version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.units import KIB
 from dwd.objects.access.actions import Action
-from dwd.objects.access.facts import tags_said
+from dwd.objects.access.facts import request_tag_keys
 
 DOCUMENT_BYTES_MAX = 64 * KIB
 
@@ -45,7 +45,7 @@ async def _describe(exchange: Exchange, action: Action, tags: Mapping[str, str],
         lambda given: replace(given, tags=tags),
         version=head.query.get("versionId", ""),
         action=action,
-        said=tags_said(tags),
+        said=request_tag_keys(tags),
         deadline=exchange.deadline(),
     )
     return Reply(status=status, headers=version_headers(info.version))

@@ -75,7 +75,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
         estimates=tuple(_estimates(facts, arrivals, dead=dead)),
         warnings=tuple(_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
         refusals=tuple(refusals),
-        shortages=tuple(_without_room(facts, arrivals)),
+        shortages=tuple(_space_shortages(facts, arrivals)),
         blockers=tuple(_blockers(facts, node)),
         arrivals=arrivals,
         bytes=facts.held_bytes,
@@ -153,7 +153,7 @@ class _Before:
                 yield f"{name}: the loss of a zone is survived now, and would not be any more"
 
 
-def _without_room(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]:
+def _space_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]:
     for arrival in arrivals:
         if not arrival.fits and arrival.free is not None:
             yield (

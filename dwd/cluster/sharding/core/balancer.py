@@ -98,7 +98,7 @@ class ShardBalancer:
         if criteria is None or seen.rules.paused:
             return ()
         decisions: list[Decision] = []
-        for wish in self._wishes(seen, keys, criteria):
+        for wish in self._candidates(seen, keys, criteria):
             decision, watch = _checked(wish, seen), self.watches[wish.shard]
             if decision.held is None:
                 watch.rest = REST_WINDOWS
@@ -111,7 +111,7 @@ class ShardBalancer:
                 watch.rest = LOOK_AGAIN_WINDOWS
         return tuple(decisions)
 
-    def _wishes(self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria) -> Iterator[Decision]:
+    def _candidates(self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria) -> Iterator[Decision]:
         for shard in self.keys_wanted(seen):
             if shard.group in keys:
                 yield split_of(shard, self.watches[shard.group], keys[shard.group], seen.rules, criteria)

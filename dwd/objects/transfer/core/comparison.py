@@ -64,7 +64,7 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
         return False
     if made_from is None or (_has_digest(there) and not made_from.startswith(_WEAK)):
         return there.modified_unix_ms >= source.modified_unix_ms
-    return _said_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
+    return _parse_mtime_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
 
 
 def _has_digest(one: RemoteObject) -> bool:
@@ -72,7 +72,7 @@ def _has_digest(one: RemoteObject) -> bool:
     return one.etag_is_digest and is_digest(one.etag)
 
 
-def _said_ms(seconds: str) -> int:
+def _parse_mtime_ms(seconds: str) -> int:
     """Returns 0 for an invalid time."""
     whole, _, fraction = seconds.partition(".")
     return 1_000 * (parse_number(whole) or 0) + (parse_number(fraction[:3].ljust(3, "0")) or 0)

@@ -18,7 +18,7 @@ UNVOUCHED = "federation.unvouched"
 def regions_digest(charter: FederationConfig) -> str:
     """Returns a fingerprint of the data-region list. It covers any new field of regions unless `_entry` drops it."""
     roster = (charter.identity, charter.roster_revision, charter.invitations, tuple(map(_entry, charter.regions)))
-    return hashlib.sha256(repr((roster, _pacts(charter))).encode()).hexdigest()[:32]
+    return hashlib.sha256(repr((roster, _strong_configs(charter))).encode()).hexdigest()[:32]
 
 
 def successor(base: FederationConfig, amended: FederationConfig) -> FederationConfig:
@@ -33,7 +33,7 @@ def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) 
     entries = {_entry(one) for one in known.regions} ^ {_entry(one) for one in told.regions}
     invited = set(known.invitations) ^ set(told.invitations)
     names = sorted({region.name for region, _ in entries} | {one.name for one in invited})
-    names += sorted({f"bucket {one.bucket}" for one in set(_pacts(known)) ^ set(_pacts(told))})
+    names += sorted({f"bucket {one.bucket}" for one in set(_strong_configs(known)) ^ set(_strong_configs(told))})
     return Unavailable(
         UNVOUCHED,
         f"only the witness {witness.name} tells of a change in who is trusted, which concerns {names}",
@@ -42,7 +42,7 @@ def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) 
     )
 
 
-def _pacts(charter: FederationConfig) -> list[Pact]:
+def _strong_configs(charter: FederationConfig) -> list[Pact]:
     """Returns the strong-bucket configs without their states. Their holders get objects, and their witnesses keys."""
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 

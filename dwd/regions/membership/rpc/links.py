@@ -118,7 +118,9 @@ class GrpcLinks:
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def answer(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
-            return encode_value(await handler(self._asker(context, kind.audience), decode_value(kind, request)))
+            return encode_value(
+                await handler(self._calling_region(context, kind.audience), decode_value(kind, request))
+            )
 
         self._add(kind.__name__, answer)
 
@@ -126,7 +128,7 @@ class GrpcLinks:
         """Has `handler` take the streams of that name. It is told which member has opened one."""
 
         async def answer(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
-            await handler(self._asker(context, Audience.MEMBERS), GrpcServed(context))
+            await handler(self._calling_region(context, Audience.MEMBERS), GrpcServed(context))
 
         if self._server is not None:
             self._server.add_generic(SERVICE, {name: grpc.stream_stream_rpc_method_handler(answer)})
@@ -215,7 +217,7 @@ class GrpcLinks:
         federation = self._federation()
         return ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
 
-    def _asker(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
+    def _calling_region(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
         epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
         return self._admission.region_of(peer_of(context), parse_number(epoch) or 0, audience)
 

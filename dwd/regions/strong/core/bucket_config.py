@@ -63,13 +63,13 @@ def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
     """Returns how many regions must have the bytes of a write, the writer among them. Those that were given up as lost
     are not waited for. A writer that was given up itself still needs another.
     """
-    others = {region.number for region in _standing(charter, pact)} - {writer.number}
+    others = {region.number for region in _unfenced_voters(charter, pact)} - {writer.number}
     return min(COPIES, 1 + len(others.intersection(pact.holders)))
 
 
 def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
     """Returns whether the bucket survives the loss of any one more region, and in words what happens then."""
-    standing = _standing(charter, pact)
+    standing = _unfenced_voters(charter, pact)
     holders = sum(region.number in pact.holders for region in standing)
     if len(standing) < pact.majority:
         return False, "no majority of its voters is left"
@@ -82,7 +82,7 @@ def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
     return True, "reads and writes go on at once"
 
 
-def _standing(charter: FederationConfig, pact: Pact) -> list[Region]:
+def _unfenced_voters(charter: FederationConfig, pact: Pact) -> list[Region]:
     return [region for region in voters(charter, pact) if region.state is not RegionState.FENCED]
 
 
