@@ -22,6 +22,8 @@ class FormerPathFinder:
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         if not name.startswith(("dwd.", "dwctl.")) or (current := current_path(name)) == name:
             return None
+        if ":" in current:
+            return ModuleSpec(name, self)  # type: ignore[arg-type]
         if (found := find_spec(current)) is None:
             return None
         # A former package stays empty. Were it the current one, Python would load its modules a second time.
@@ -36,7 +38,10 @@ class FormerPathFinder:
     def exec_module(self, module: ModuleType) -> None:
         if hasattr(module, "__path__"):
             return
-        current = sys.modules[module.__name__] = import_module(current_path(module.__name__))
+        path, _, member = current_path(module.__name__).partition(":")
+        current = import_module(path)
+        # `from package import name` looks for a module of that name last, and takes what stands in its place.
+        sys.modules[module.__name__] = getattr(current, member) if member else current
         for renamed in _table().get(module.__name__, [])[1:]:
             former_name, current_name = renamed.split("=")
             vars(current).setdefault(former_name, getattr(current, current_name))

@@ -35,6 +35,23 @@ def test_former_path_gives_the_same_module_with_its_former_names():
     assert current.__spec__.name == current.__name__
 
 
+@pytest.mark.parametrize(
+    ("package", "name", "current"),
+    [
+        ("dwd.objects.lifecycle", "expiry", "dwd.objects.expiration"),
+        ("dwctl.commands.cluster", "status", "dwctl.commands.cluster.verbs"),
+        ("dwctl.commands.node", "drain", "dwctl.commands.node.verbs"),
+        ("dwctl.commands.raft", "app", "dwctl.commands.raft.verbs"),
+    ],
+)
+def test_function_loads_on_demand_when_its_module_became_a_package(package, name, current):
+    script = (
+        f"import sys, {package}; assert '{current}' not in sys.modules;"
+        f"from {package} import {name}; assert {name} is sys.modules['{current}'].{name}"
+    )
+    subprocess.run([sys.executable, "-c", script], check=True)
+
+
 @pytest.mark.parametrize("name", ["dwd.nothing", "dwd.geo.nothing", "dwd.geo.courier.nothing"])
 def test_path_that_never_existed_is_not_found(name):
     with pytest.raises(ModuleNotFoundError, match=name):
