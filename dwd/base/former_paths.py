@@ -2,7 +2,8 @@
 
 The finder is the last one that Python asks, so the table is read only after an import has failed.
 
-Invariant: a former path gives the very module that the current path gives, so classes stay identical.
+Invariant: classes and functions stay identical. A former path gives the very module that the current path gives, or a
+copy of its names where a former name now means something else there.
 """
 
 from __future__ import annotations
@@ -40,11 +41,14 @@ class FormerPathFinder:
             return
         path, _, member = current_path(module.__name__).partition(":")
         current = import_module(path)
+        pairs = (renamed.split("=") for renamed in _table().get(module.__name__, [])[1:])
+        former_names = {former: getattr(current, name) for former, name in pairs}
+        if any(vars(current).get(name, value) is not value for name, value in former_names.items()):
+            vars(module).update(vars(current) | vars(module) | former_names)
+            return
+        vars(current).update(former_names)
         # `from package import name` looks for a module of that name last, and takes what stands in its place.
         sys.modules[module.__name__] = getattr(current, member) if member else current
-        for renamed in _table().get(module.__name__, [])[1:]:
-            former_name, current_name = renamed.split("=")
-            vars(current).setdefault(former_name, getattr(current, current_name))
 
 
 def current_path(name: str) -> str:

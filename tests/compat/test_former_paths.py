@@ -17,6 +17,7 @@ import importlib, sys
 for name in sys.argv[1:]:
     importlib.import_module(name)
 ours = {module for name, module in sys.modules.items() if name.startswith("dw") and hasattr(module, "__file__")}
+ours = {module for module in ours if module.__spec__.origin}
 print(len(ours) - len({module.__file__ for module in ours}), "loaded twice")
 """
 
@@ -33,6 +34,11 @@ def test_former_path_gives_the_same_module_with_its_former_names():
     assert former is current
     assert former.Courier is current.ObjectReplicator
     assert current.__spec__.name == current.__name__
+
+
+def test_former_name_keeps_its_meaning_when_several_modules_were_merged():
+    handlers = [import_module(f"dwd.gateway.s3.bucket_{verb}_cors").handle for verb in ("get", "put")]
+    assert [one.__name__ for one in handlers] == ["handle_get_cors", "handle_put_cors"]
 
 
 @pytest.mark.parametrize(

@@ -84,7 +84,7 @@ class Labelled(Point):
 def test_positional_fields_defaults_and_checks_are_inherited() -> None:
     assert list(inspect.signature(Labelled).parameters) == ["x", "y", "seen", "label"]
     assert (Labelled.__match_args__, Labelled.__slots__) == (("x", "y"), ("label",))
-    assert pickle.loads(pickle.dumps(Labelled(1, label="a"))) == Labelled(1, 2, seen=(), label="a")  # noqa: S301
+    assert pickle.loads(pickle.dumps(Labelled(1, label="a"))) == Labelled(1, 2, seen=(), label="a")
     with pytest.raises(ValueError, match="too far"):
         Labelled(10)
 
