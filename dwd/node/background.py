@@ -11,7 +11,7 @@ import structlog
 
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.frozen import frozen
-from dwd.base.ids import NodeId
+from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.purges import PurgeRouter
@@ -61,7 +61,6 @@ from dwd.node.context import NodeContext
 from dwd.node.identity.renewal import certificate_worker
 from dwd.node.job_runner import is_finalizing, job_runner
 from dwd.node.membership.announce import AnnounceWorker
-from dwd.node.membership.discovery import discovery_worker
 from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
@@ -74,6 +73,7 @@ from dwd.node.survival import failover_context, survival_context
 from dwd.objects.service import ObjectService
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.transfer.remotes import Remotes
+from dwd.raft.host.host import Host
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.allocator import TrimWorker
@@ -83,6 +83,8 @@ from dwd.runtime.worker import Worker
 from dwd.runtime.workers import WorkerRunner
 
 _log = structlog.get_logger("dwd.node")
+LEADER_SILENCE_SECONDS = 3.0
+"""A leader that has been silent this long may have moved, or may not know this node's address."""
 
 
 @frozen
@@ -347,6 +349,17 @@ class Background:
                 options=OrphanOptions(grace_seconds=settings.gc.orphan_grace_seconds),
             ),
         )
+
+
+def discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
+    """Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
+
+    def has_leader() -> bool:
+        leader = host.leader_node(CONTROL_GROUP)
+        return leader != 0 and host.last_contact(leader) <= LEADER_SILENCE_SECONDS
+
+    seeds = map(str, node_context.settings.cluster.seeds)
+    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=has_leader)
 
 
 def _block_reports(

@@ -1,14 +1,24 @@
-"""Tells diagnosis what the settings of this node say."""
+"""Tells diagnosis what the settings of this node say, and which fast paths its platform lacks."""
 
 from __future__ import annotations
 
+import os
+import socket
+from functools import cache
 from pathlib import Path
 
+import google_crc32c
+from google.protobuf.internal import api_implementation
+
 from dwd.api.admin.context import S3Listener
-from dwd.base.machine import Listener
+from dwd.api.s3.native_crc64 import native_update
+from dwd.base.machine import Fallback, Listener
+from dwd.blocks.isal import IsalMath, fragment_math
+from dwd.features.sql.worker import landlock
+from dwd.net.http.http import counts_acknowledged_bytes
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
-from dwd.node.fallbacks import process_fallbacks
+from dwd.runtime.allocator import can_trim
 from dwd.runtime.config.installation import Installation
 from dwd.runtime.config.values import Address
 
@@ -38,6 +48,23 @@ def s3_listener(settings: Settings) -> S3Listener:
     address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
     host = settings.s3.domain or str(address).rpartition(":")[0]
     return S3Listener(scheme="https" if settings.tls.s3_certificate else "http", host=host, region=settings.s3.region)
+
+
+@cache
+def process_fallbacks() -> tuple[Fallback, ...]:
+    """Returns the fallbacks that this process uses. It blocks. Raises OSError when descriptors have run out."""
+    with socket.socket() as connection:
+        works = {
+            Fallback.GATHERED_WRITES: hasattr(os, "pwritev"),
+            Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
+            Fallback.CRC32C: google_crc32c.implementation != "python",
+            Fallback.CRC64: native_update() is not None,
+            Fallback.PROTOBUF: api_implementation.Type() != "python",
+            Fallback.MALLOC_TRIM: can_trim(),
+            Fallback.TCP_INFO: counts_acknowledged_bytes(connection),
+            Fallback.LANDLOCK: landlock.is_offered(),
+        }
+    return tuple(fallback for fallback, fast in works.items() if not fast)
 
 
 def _listener(name: str, address: Address, certificate: Path | None, *, proxied: bool = False) -> Listener:

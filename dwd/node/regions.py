@@ -24,7 +24,6 @@ from dwd.net.keys.keyring import Keyring
 from dwd.node.context import NodeContext
 from dwd.node.network import Network
 from dwd.node.object_workers import webhooks
-from dwd.node.strong import serve_strong
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.regions_port import STARTING
@@ -59,6 +58,16 @@ from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
 from dwd.regions.replication.uploads import UploadLister
 from dwd.regions.settings import WhenCutOff
+from dwd.regions.strong.payload_transfer import PayloadTransfer
+from dwd.regions.strong.proposer import Proposer
+from dwd.regions.strong.quorum_client import QuorumClient
+from dwd.regions.strong.reader import StrongReader
+from dwd.regions.strong.reconciler import StrongReconciler
+from dwd.regions.strong.switch import Switch
+from dwd.regions.strong.unused_votes import UnusedVotes
+from dwd.regions.strong.vote_recovery import VoteRecovery
+from dwd.regions.strong.voter import Voter
+from dwd.regions.strong.writer import StrongWriter
 from dwd.runtime.config.values import Address
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
@@ -275,3 +284,41 @@ class NodeRegions:
         view.watch(partial(self._workers.wake, RollbackWatch.name), frozenset({Part.ACCOUNTS}))
         view.watch(context.lag.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
         view.watch(context.sender.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
+
+
+def serve_strong(
+    objects: Context,
+    *,
+    links: Links,
+    paxos: ConfigPaxos,
+    gate: WriteGate,
+    sender: Sender,
+    watermarks: Watermarks,
+    rng: Rng,
+) -> tuple[Switch, StrongReconciler, VoteRecovery]:
+    """Begins to answer requests and other regions. Returns what operators call, and the workers."""
+    meta = objects.meta
+    quorums = QuorumClient(meta=meta, links=links, clock=objects.clock)
+    recovery = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)
+    proposer = Proposer(context=objects, quorums=quorums, rng=rng)
+    payloads = PayloadTransfer(meta=meta, quorums=quorums, links=links, sender=sender)
+    reader = StrongReader(meta=meta, quorums=quorums, proposer=proposer, payloads=payloads)
+    switch = Switch(
+        context=objects,
+        quorums=quorums,
+        links=links,
+        paxos=paxos,
+        reading=reader,
+        memory=recovery,
+        watermarks=watermarks,
+        follow=gate.follow,
+    )
+    Voter(meta=meta, quorums=quorums, memory=recovery).serve()
+    unused = UnusedVotes(meta, objects.clock)
+    objects.regions.strong_reads = reader
+    objects.regions.strong_writes = StrongWriter(meta=meta, proposer=proposer, payloads=payloads, unused=unused)
+    return (
+        switch,
+        StrongReconciler(context=objects, proposer=proposer, reading=reader, switch=switch, unused=unused),
+        recovery,
+    )

@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import field, replace
 from functools import partial
@@ -28,19 +28,19 @@ from pathlib import Path
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import NodeId, parse_hex_id
+from dwd.base.ids import DeviceId, NodeId, parse_hex_id
+from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
 from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.net.rpc.channels import Directory
 from dwd.node.config.settings import Settings
 from dwd.node.ports import Disk, Ports
 from dwd.runtime.tasks import Tasks
-from dwd.testing.clock import SkewedClock
 from dwd.testing.fault_proxy import FaultProxy, Link
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
-from dwd.testing.slow_fragments import SlowFragments
 
 POLL_SECONDS = 0.02
 _log = structlog.get_logger("dwd.node")
@@ -56,6 +56,57 @@ class Rules:
     full: frozenset[NodeId] = frozenset()
     sync_ms: Mapping[NodeId, float] = field(default_factory=dict)
     slow_ms: Mapping[NodeId, float] = field(default_factory=dict)
+
+
+class SlowFragments(LocalFragments):
+    """`LocalFragments` behind a delay that may change while it serves."""
+
+    def __init__(self, clock: Clock, delay_seconds: Callable[[], float]) -> None:
+        super().__init__(clock)
+        self._delay_seconds = delay_seconds
+
+    async def put(self, fragment: PutFragment, *, deadline: float) -> None:
+        await self._wait()
+        await super().put(fragment, deadline=deadline)
+
+    async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
+        await self._wait()
+        return await super().put_many(fragments, deadline=deadline)
+
+    async def get(
+        self,
+        device: DeviceId,
+        key: FragmentKey,
+        *,
+        offset: int,
+        length: int,
+        deadline: float,
+        purpose: Purpose = Purpose.CLIENT,
+    ) -> Fetched:
+        await self._wait()
+        return await super().get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+
+    def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        return None if self._delay_seconds() > 0 else super().cached(device, key, offset, length)
+
+    async def _wait(self) -> None:
+        seconds = self._delay_seconds()
+        if seconds > 0:
+            await asyncio.sleep(seconds)
+
+
+class SkewedClock:
+    """Durations are the inner clock's; `offset_ms` is added to what people read. Set it at any time."""
+
+    def __init__(self, inner: Clock) -> None:
+        self._inner = inner
+        self.offset_ms = 0
+
+    def monotonic(self) -> float:
+        return self._inner.monotonic()
+
+    def unix_ms(self) -> int:
+        return self._inner.unix_ms() + self.offset_ms
 
 
 class Faults:

@@ -18,7 +18,7 @@ from dwd.raft.ports import Applied, RecoveredLog
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
-from dwd.testing.clock import SkewedClock
+from dwd.testing.faults import SkewedClock
 from tests.fakes.dict_machine import DictDisk, DictMachine
 from tests.fakes.memory_log import MemoryLogStore
 from tests.fakes.memory_transport import MemoryNetwork, MemoryTransport

@@ -15,7 +15,7 @@ import botocore.auth
 import pytest
 
 from dwd.net.pki import identity as identities
-from dwd.testing.clock import SkewedClock
+from dwd.testing.faults import SkewedClock
 from tests.integration.clients import catch_up, client_at, content
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, clock, dwd, dwd_later, running, until

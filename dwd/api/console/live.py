@@ -117,7 +117,7 @@ class Live:
             sent: dict[str, str] = {}
             while not self._closed:
                 stream.stirred.clear()
-                if farewell := self._farewell(stream):
+                if farewell := self._closing_event(stream):
                     yield farewell
                     return
                 ready = {name: feed.html for name, feed in feeds.items() if feed.html is not None}
@@ -136,7 +136,7 @@ class Live:
             and own.count(session) < STREAMS_PER_SESSION_MAX
         )
 
-    def _farewell(self, stream: _Stream) -> bytes:
+    def _closing_event(self, stream: _Stream) -> bytes:
         """Returns the last event of a stream whose session has ended or changed its role."""
         try:
             return b"" if self._sessions.role(stream.session) is stream.view.role else _event("stale", "")

@@ -2,12 +2,15 @@
 
 A request is judged in this order: its Host, its way here, its origin, its session, and its CSRF token unless it only
 reads. Invariant: without a session there are only the static files and the sign-in page.
+Signing in goes by this node's newest copy of the control group, so it works without a quorum (ADR 0098).
 """
 
 from __future__ import annotations
 
 import asyncio
+import hmac
 import json
+import math
 import re
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
@@ -17,6 +20,7 @@ import structlog
 
 from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.admin.tokens import operator_role
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.formats import sentence, with_query
@@ -26,21 +30,26 @@ from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api
-from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
-from dwd.api.console.sign_in import SignIn
+from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Links, Session, Sessions
+from dwd.api.rest.authentication import Tokens, bearer_of, require_in_force
 from dwd.api.rest.core.problems import problem_headers, problem_of
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
-from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from dwd.base.units import KIB
+from dwd.base.validation.rates import Rate, Rates
 from dwd.net.keys.api_tokens import id_of
 from dwd.net.middleware.request import Effect, Request
+from dwd.net.pki.peers import Peer
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability.refusals import Refusals
 
+ATTEMPTS = Rate(per_second=0.1, burst=10)
+"""Of one address, with user and key. A link cannot be guessed, and works whatever others have tried from there."""
 FORM_BYTES_MAX = 64 * KIB
 FORM_SECONDS = 10.0
 VISIT = "Visit"
@@ -48,6 +57,35 @@ HTML = "text/html; charset=utf-8"
 _OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
 _Chunks = AsyncGenerator[Buffer | list[Buffer], None]
 _log = structlog.get_logger("dwd.console")
+
+
+class SignIn:
+    """Judges the sign-in forms of one node."""
+
+    def __init__(self, links: Links, tokens: Tokens, clock: Clock) -> None:
+        self._links = links
+        self._tokens = tokens
+        self._clock = clock
+        self._attempts = Rates(ATTEMPTS)
+
+    async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
+        """Returns the caller and the name to show. Raises Unauthenticated, PermissionDenied and Busy."""
+        if form["code"]:
+            peer = self._links.redeem(form["code"])
+            return peer, peer.name
+        if wait := math.ceil(self._attempts.take(address, self._clock.monotonic())):
+            hint = f"wait {wait} seconds, or use a link of `dwctl console`"
+            raise Busy("console.attempts", "too many attempts to sign in", hint=hint, retry_after_seconds=wait)
+        word, user = form["key"].strip(), form["user"].strip().encode()
+        row, _ = await self._tokens.find(id_of(word) or "", fresh=False)
+        try:
+            row = require_in_force(word, row, None, self._clock.unix_ms())
+        except Unauthenticated:
+            raise _wrong() from None
+        if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
+            raise _wrong()
+        _ = operator_role(row.role)
+        return bearer_of(row), row.name
 
 
 class Site:
@@ -295,3 +333,9 @@ async def _form(incoming: MountRequest) -> Arguments:
     if len(data) > FORM_BYTES_MAX:
         raise InvalidArgument("rest.body_too_large", f"a form has at most {FORM_BYTES_MAX} bytes")
     return Arguments(reversed(parse_query(data.decode(errors="replace"))))
+
+
+def _wrong() -> Unauthenticated:
+    """One answer for all causes, so that it tells a stranger nothing."""
+    hint = "the user is the name of a token that is in force, and the key is its secret"
+    return Unauthenticated("console.wrong_key", "the user or the key is wrong", hint=hint)

@@ -16,8 +16,6 @@ from dwd.features.upgrade.kubernetes.config import Kubernetes
 from dwd.features.vulnerabilities.config import Advisories
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.config.faults import Fault
-from dwd.node.config.rpc_section import Rpc
-from dwd.node.config.stop_section import Stop
 from dwd.runtime.config.sections import (
     Blocks,
     Cluster,
@@ -37,6 +35,38 @@ from dwd.runtime.config.sections import (
 from dwd.runtime.config.values import Address
 
 DEVICES_MAX = 64
+
+
+class Stop(Section):
+    """What the daemon does between SIGTERM and its end. Let its supervisor wait 15 s longer than both times."""
+
+    notice_seconds: float = Field(
+        default=0.0,
+        ge=0,
+        le=300,
+        description="How long it takes new connections while /health/ready fails already. Behind a load balancer, "
+        "set the time that its checks need to notice.",
+    )
+    drain_seconds: float = Field(
+        default=30.0, ge=1, le=3_600, description="How long requests in progress may then take before they are cut."
+    )
+
+
+class Rpc(Section):
+    """How fragments travel between nodes. Everything else always goes over gRPC with mutual TLS."""
+
+    bulk: BulkMode = Field(
+        default=BulkMode.OFF,
+        description="off: over gRPC with mutual TLS. clear: on sockets of their own without TLS, between nodes that "
+        "both say so. That is cheaper, but whoever can tap the network can read, change and delete stored data.",
+    )
+    bulk_port: int = Field(
+        default=0,
+        ge=0,
+        le=65_535,
+        description="The port of those sockets, on the host of listen.grpc. 0 takes a free one; behind a firewall "
+        "name one, usually 7403. Nodes that cannot reach it use gRPC.",
+    )
 
 
 class Settings(Section):

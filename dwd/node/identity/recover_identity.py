@@ -10,6 +10,7 @@ Invariants: nothing is signed while the daemon runs, for a node that was removed
 what is done is on record before it counts.
 Hazard: a clock that is ahead makes every certificate look as if it had run out. What can be told of the clock here is
 told; that it is right, only the operator knows.
+Hazard: this node's database may be behind the cluster. Whoever reads it must hold the claim on the data directory.
 """
 
 from __future__ import annotations
@@ -27,8 +28,13 @@ from dwd.base.errors import (
     SafetyRefused,
 )
 from dwd.base.frozen import frozen
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, ClusterId, Stamp, hex_id, stamp_ms
+from dwd.meta.core.control import read
 from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.versions import KNOWN
+from dwd.meta.store import database
+from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.generations import Generations
 from dwd.net.keys.keyring import decrypt_keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, decrypt_authority
@@ -39,7 +45,6 @@ from dwd.net.pki.trust import authorities_of, authority_name
 from dwd.node.config.check import EARLIEST, LATEST
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import claim_data, paths_of
-from dwd.node.data_dir.stopped_control import NO_COPY, StoppedControl, read_stopped
 from dwd.node.identity.recoveries import Recovery, record
 from dwd.node.membership.removal import removed, require_not_removed
 from dwd.runtime.config.paths import Paths
@@ -50,6 +55,7 @@ BEHIND = timedelta(minutes=10)
 """So much earlier than the last change of control the clock may be: clocks of a cluster differ."""
 SILENT_MAX = timedelta(days=400)
 """After a longer silence the operator has to say that the clock is right."""
+NO_COPY = "take another node of the cluster, one that was a member for some time"
 
 
 @frozen
@@ -59,6 +65,14 @@ class RecoveredIdentity:
     identity: Identity
     recovery: Recovery
     checked: tuple[str, ...]
+
+
+@frozen
+class StoppedControl:
+    """`stamp` is of the last change that this node applied."""
+
+    topology: Topology
+    stamp: Stamp
 
 
 def recover_identity(
@@ -85,6 +99,30 @@ def recover_identity(
         return _sign(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
         claim.release()
+
+
+def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
+    """Read this node's copy of control while its daemon is stopped. Raises NotFound (no copy here), Corrupt (damaged,
+    or not to be trusted), VersionRefused, StorageFailed.
+    """
+    generations = Generations(paths.groups / f"group-{hex_id(CONTROL_GROUP)}", files)
+    live = generations.live()
+    if live is None:
+        raise NotFound("recover.no_control", f"{paths.groups} holds no copy of control", hint=NO_COPY)
+    reason = generations.quarantined()
+    if reason is not None:
+        raise Corrupt("recover.quarantined", f"the copy of control here is not to be trusted: {reason}", hint=NO_COPY)
+    with translated("reading control"):
+        connection = database.connect_reader(live, vfs="")
+        try:
+            database.check_identity(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
+            connection.execute("BEGIN")
+            topology = read.topology(SqliteTx(connection))
+            stamp = database.read_position(connection).stamp
+            connection.execute("COMMIT")
+        finally:
+            connection.close()
+    return StoppedControl(topology=topology, stamp=stamp)
 
 
 def _require_member(topology: Topology, identity: Identity, paths: Paths) -> None:

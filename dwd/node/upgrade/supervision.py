@@ -70,7 +70,7 @@ async def supervise(
         supervisor = Supervisor(
             release_dir,
             link,
-            link.read() or _first_stint(release_dir, link, initial, clock),
+            link.read() or _first_activation(release_dir, link, initial, clock),
             arguments=partial(_daemon_arguments, config),
             patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
             clock=clock,
@@ -115,7 +115,7 @@ async def _keep_up(server: RpcServer, paths: Paths, identity: Identity, notifier
         await asyncio.sleep(min(RELOAD_SECONDS, notifier.ping_seconds or RELOAD_SECONDS))
 
 
-def _first_stint(
+def _first_activation(
     release_dir: ReleaseDirectory, link: ActiveLink, initial: Release | None, clock: Clock
 ) -> ActivationRecord:
     """Never guesses among several releases: the newest might be an upgrade that nobody has ordered."""

@@ -3,29 +3,33 @@
 It periodically copies what differs, and then optionally deletes what the source no longer has. It retries after any
 error, which shows as the job's blocker and as growing lag. A mirror never ends by itself. It can copy into this cluster
 or out of it.
+
+Invariants: an object is deleted only if its key was just looked up in the source, and it is unchanged since it was
+listed. Nothing is deleted while the source is empty, since that is usually a mistake.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 import structlog
 
-from dwd.base.errors import DwError, InvalidArgument, Unavailable
+from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
-from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
-from dwd.objects.transfer.core.progress import MirrorStatus, decode_status, encode_status
-from dwd.objects.transfer.lookup import first_page
-from dwd.objects.transfer.pruner import prune
+from dwd.objects.transfer.core.progress import FailedObject, MirrorStatus, SweepProgress, decode_status, encode_status
+from dwd.objects.transfer.lookup import ASKED_AT_ONCE, first_page, matches
 from dwd.objects.transfer.size_estimate import count_some
 from dwd.objects.transfer.sweep import Sweep
+from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
@@ -189,6 +193,46 @@ class MirrorKind:
 
     def _now(self) -> int:
         return self._places.clock.unix_ms()
+
+
+async def prune(
+    source: RemoteBucket,
+    target: RemoteBucket,
+    tally: SweepProgress,
+    *,
+    prefix: str,
+    alive: Callable[[], Awaitable[None]],
+) -> SweepProgress:
+    """Returns the progress with the deletions and failures added. `alive` is awaited after each page.
+
+    Raises SafetyRefused transfer.empty_source.
+    """
+    after, guard = "", LoopGuard()
+    while page := await first_page(target, prefix=prefix, after=after):
+        guard.advance(page[-1].key)
+        known = await matches(source, page, prefix=prefix, after=after)
+        gone: list[RemoteObject] = []
+
+        async def ask(one: RemoteObject, gone: list[RemoteObject] = gone) -> None:
+            if await source.find(one.key) is None:
+                gone.append(one)
+
+        await for_each_concurrent((one for one in page if one.key not in known), ask, at_once=ASKED_AT_ONCE)
+        if gone:
+            if not await first_page(source, prefix=prefix, after=""):
+                raise SafetyRefused(
+                    "transfer.empty_source",
+                    "the source is empty, so nothing is deleted from its mirror",
+                    hint="if that is right, stop the mirror and empty the bucket yourself",
+                )
+            left = await target.delete(gone)
+            tally = tally.with_troubles(
+                FailedObject(key=one.key, why=f"it cannot be deleted: {one.why}") for one in left
+            )
+            tally = replace(tally, deleted=tally.deleted + len(gone) - len(left))
+        after = page[-1].key
+        await alive()
+    return tally
 
 
 def _blocker_text(following: MirrorStatus) -> str:

@@ -8,7 +8,8 @@ Lines of libraries that use the standard library's logging come out in the same 
 Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
 local variables of a traceback. Card numbers in any text are masked.
 
-Lines of one logger and event share a budget (`log_budget`), so an event is a constant text. The level debug has none.
+Lines of one logger and event share a budget (`LogBudget`), so an event is a constant text. The level debug has none.
+Each kind has a token bucket of its own, so a flood of one does not hide the others.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ import re
 import sys
 import time
 from collections import UserString
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Callable, Hashable, Mapping, MutableMapping
+from dataclasses import dataclass
 from enum import Enum
-from threading import Lock
+from threading import Lock, RLock
 from typing import Any, TextIO
 
 import structlog
@@ -32,10 +34,15 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
 from dwd.base.escaping import visible, visible_lines
 from dwd.base.redaction import REDACTED, SECRET_NAME
+from dwd.base.units import MIB
 from dwd.runtime.observability import metrics, recent_lines
-from dwd.runtime.observability.log_budget import LogBudget
 from dwd.runtime.observability.metrics import Audience
 
+BURST_BYTES = MIB
+BYTES_PER_SECOND = 12
+"""That is about 1 MiB a day."""
+KINDS_MAX = 1_000
+"""Further kinds share one budget."""
 UNLIMITED = "_unlimited"
 """A line with this field set is outside the budget. It is for lines of which an operator has asked for all."""
 REDACT_DEPTH_MAX = 6
@@ -52,6 +59,42 @@ _LEFT_OUT = metrics.counter(
     "{line}",
     needed_by=Audience.ON_CALL,
 )
+
+
+@dataclass(slots=True, kw_only=True)
+class _Account:
+    level: float
+    at: float
+    left_out: int = 0
+
+
+class LogBudget:
+    """A line is admitted before it is rendered and charged after, so one that is left out costs little. Thread-safe."""
+
+    def __init__(self, monotonic: Callable[[], float]) -> None:
+        self._monotonic, self._lock = monotonic, RLock()
+        self._accounts: dict[Hashable, _Account] = {}
+
+    def admit(self, kind: Hashable) -> int | None:
+        """Returns how many lines were left out before this one, or None if this one is left out too."""
+        with self._lock:
+            account, now = self._account(kind), self._monotonic()
+            account.level, account.at = min(BURST_BYTES, account.level + (now - account.at) * BYTES_PER_SECOND), now
+            if account.level <= 0:
+                account.left_out += 1
+                return None
+            left_out, account.left_out = account.left_out, 0
+            return left_out
+
+    def charge(self, kind: Hashable, size: int) -> None:
+        with self._lock:
+            self._account(kind).level -= size
+
+    def _account(self, kind: Hashable) -> _Account:
+        if kind not in self._accounts:
+            kind = kind if len(self._accounts) < KINDS_MAX else None
+            self._accounts.setdefault(kind, _Account(level=BURST_BYTES, at=self._monotonic()))
+        return self._accounts[kind]
 
 
 class Level(Enum):

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from dwd.node.serving import catch_up
-from dwd.node.serving.catch_up import CatchUpCheck
+from dwd.node.serving import readiness
+from dwd.node.serving.readiness import CatchUpCheck
 from dwd.runtime.clock import SystemClock
 from tests.fakes.raft_cluster import FAST, TestCluster
 
@@ -27,8 +27,8 @@ async def test_node_is_caught_up_only_when_it_has_applied_what_it_missed(tmp_pat
 
 
 async def test_group_is_given_up_when_it_has_no_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(catch_up, "LEADERLESS_SECONDS", 0.05)
-    monkeypatch.setattr(catch_up, "ANSWER_SECONDS", 0.05)
+    monkeypatch.setattr(readiness, "LEADERLESS_SECONDS", 0.05)
+    monkeypatch.setattr(readiness, "ANSWER_SECONDS", 0.05)
     async with TestCluster(tmp_path, 3, options=FAST) as cluster:
         alone = cluster.nodes[0]
         await alone.stop()

@@ -1,6 +1,9 @@
 """Sends to the collector from a thread of its own, so that a collector that hangs holds up no request.
 
 Invariant: at most QUEUE_BYTES_MAX of traces and one reading of the metrics wait. What cannot be sent is dropped.
+A collector may also reject data in a call that succeeds, so the exporters read its answer.
+Source: opentelemetry-proto, `ExportTracePartialSuccess` and `ExportMetricsPartialSuccess`.
+Hazard: the library offers no public way to the answer, so a private method is overridden. A test fails if it goes.
 """
 
 from __future__ import annotations
@@ -8,13 +11,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from threading import Condition, Thread
+from typing import Any
 
 import structlog
+from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter
+from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.metrics.export import MetricExportResult, MetricsData
 from opentelemetry.sdk.trace.export import SpanExportResult
 
 from dwd.base.units import KIB, MIB
-from dwd.runtime.observability.otlp.exporters import MetricExporter, Rejected, SpanExporter
 from dwd.runtime.observability.otlp.spans import spans_of
 from dwd.runtime.observability.sampling import EXPORTS, Kept
 
@@ -26,6 +31,26 @@ EXPORT_SECONDS = 5.0
 CLOSE_SECONDS = 2.0
 
 _log = structlog.get_logger("dwd.observability")
+
+
+class Rejected(Exception):
+    """The collector dropped some or all of an export."""
+
+
+class SpanExporter(OTLPSpanExporter):
+    """`export` raises Rejected."""
+
+    def _initialize_channel_and_stub(self) -> None:
+        super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
+        _check_answers(self._client, "rejected_spans")
+
+
+class MetricExporter(OTLPMetricExporter):
+    """`export` raises Rejected."""
+
+    def _initialize_channel_and_stub(self) -> None:
+        super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
+        _check_answers(self._client, "rejected_data_points")
 
 
 class Sender:
@@ -114,3 +139,15 @@ class Sender:
         elif not taken and signal not in self._failing:
             self._failing.add(signal)
             _log.warning("the collector takes no telemetry", signal=signal, hint="see [telemetry] otlp_endpoint")
+
+
+def _check_answers(stub: Any, count_field: str) -> None:
+    export = stub.Export
+
+    def checked(**arguments: Any) -> Any:
+        answer = export(**arguments)
+        if getattr(answer.partial_success, count_field):
+            raise Rejected
+        return answer
+
+    stub.Export = checked

@@ -14,7 +14,7 @@ from dwd.blocks.isal import PyeclibMath
 from dwd.features.diagnosis.core.checks.fast_paths import EFFECTS
 from dwd.features.diagnosis.installation import disk_fallbacks
 from dwd.net.http.http import acknowledged_bytes, counts_acknowledged_bytes
-from dwd.node.fallbacks import process_fallbacks
+from dwd.node.installation import process_fallbacks
 from dwd.runtime import libc, portable
 
 
@@ -25,11 +25,11 @@ def unsupported(*_arguments: object) -> int:
 @pytest.mark.parametrize(
     ("fallback", "target", "value"),
     [
-        (Fallback.ERASURE_CODING, "dwd.node.fallbacks.fragment_math", PyeclibMath),
+        (Fallback.ERASURE_CODING, "dwd.node.installation.fragment_math", PyeclibMath),
         (Fallback.CRC32C, "google_crc32c.implementation", "python"),
-        (Fallback.CRC64, "dwd.node.fallbacks.native_update", lambda: None),
+        (Fallback.CRC64, "dwd.node.installation.native_update", lambda: None),
         (Fallback.PROTOBUF, "google.protobuf.internal.api_implementation.Type", lambda: "python"),
-        (Fallback.GATHERED_WRITES, "dwd.node.fallbacks.os", SimpleNamespace()),
+        (Fallback.GATHERED_WRITES, "dwd.node.installation.os", SimpleNamespace()),
         (Fallback.MALLOC_TRIM, "dwd.runtime.allocator.LIBRARY", SimpleNamespace()),
         (Fallback.LANDLOCK, "dwd.features.sql.worker.landlock.call", unsupported),
     ],

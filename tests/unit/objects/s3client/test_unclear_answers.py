@@ -19,7 +19,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core import paging
 from dwd.objects.transfer.core.progress import SweepProgress
-from dwd.objects.transfer.pruner import prune
+from dwd.objects.transfer.mirror_job import prune
 from tests.contract.remote_bucket_contract import Given, code_of, listed
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.scripted_server import MODIFIED, Scripted, error, scripted

@@ -14,7 +14,7 @@ import structlog
 from dwd.api.rest import telemetry as rest
 from dwd.api.s3 import telemetry as s3
 from dwd.base.redaction import REDACTED
-from dwd.runtime.observability import log_budget, logs, metrics, recent_lines
+from dwd.runtime.observability import logs, metrics, recent_lines
 from dwd.runtime.observability.logs import Level
 from tests.fakes.manual_clock import ManualClock
 
@@ -219,7 +219,7 @@ def test_warning_is_remembered_when_a_flood_of_lines_follows() -> None:
 
 @pytest.mark.parametrize("source", ["REST 401", "REST 403", "S3 500", "a library"])
 def test_flood_is_cut_short_and_counted_and_hides_no_other_line(source: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_budget, "BURST_BYTES", 2_000)
+    monkeypatch.setattr(logs, "BURST_BYTES", 2_000)
     logs.configure(stream=(stream := io.StringIO()), clock=(clock := ManualClock()))
     for module in (s3, rest):
         monkeypatch.setattr(module, "_LOG", structlog.get_logger("dwd.test"))
@@ -246,7 +246,7 @@ def test_flood_is_cut_short_and_counted_and_hides_no_other_line(source: str, mon
 
 
 def test_lines_that_were_asked_for_have_no_budget(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_budget, "BURST_BYTES", 0)
+    monkeypatch.setattr(logs, "BURST_BYTES", 0)
     logs.configure(level=Level.DEBUG, stream=(stream := io.StringIO()))
     structlog.get_logger("dwd.test").debug("detail")
     structlog.get_logger("dwd.test").info("access", **{logs.UNLIMITED: True})
