@@ -10,13 +10,7 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from dwd.base.aws_profile import (
-    CONFIG_FILE,
-    CREDENTIALS_FILE,
-    AwsKeys,
-    keys_in_environment,
-    keys_in_profile,
-)
+from dwd.base.aws_profile import CONFIG_FILE, CREDENTIALS_FILE, AwsKeys, keys_in_environment, keys_in_profile
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.user_files import read_keys, read_secret, read_text
 

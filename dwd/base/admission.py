@@ -1,7 +1,5 @@
 """Whether a node takes the requests of clients."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -1,7 +1,5 @@
 """What is measured of the blocks that this node writes and reads."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 WRITE_SECONDS = histogram(

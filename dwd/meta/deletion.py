@@ -20,12 +20,7 @@ from typing import Protocol, TypeVar
 
 from dwd.base.errors import Conflict, DwError, NotFound, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.meta.core.control.commands import (
-    BeginDeleteBucket,
-    CancelDeleteBucket,
-    ControlCommand,
-    FinishDeleteBucket,
-)
+from dwd.meta.core.control.commands import BeginDeleteBucket, CancelDeleteBucket, ControlCommand, FinishDeleteBucket
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.query import Query

@@ -1,7 +1,5 @@
 """The cluster settings of the metadata store."""
 
-from __future__ import annotations
-
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OrWord, Whole
 

@@ -1,14 +1,8 @@
 """Declares the storage system's own services, jobs and settings, in the way that a feature does."""
 
-from __future__ import annotations
-
 from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
-from dwd.api.plugins.access import (
-    ADMINS,
-    CONTENTS,
-    RUNNING,
-)
+from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec
 
 _JOBS = "dwd.node.jobs:job_kinds"

@@ -1,7 +1,5 @@
 """The features of a node. They start in this order, and their checks see each request in this order."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.registry import register
 from dwd.features.alerting.feature import FEATURE as ALERTING
 from dwd.features.audit.feature import FEATURE as AUDIT

@@ -28,12 +28,7 @@ from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, enc
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
-from dwd.objects.core.encryption_options import (
-    ENCRYPTION_OPTIONS,
-    OPTIONS_VERSION,
-    EncryptionOptions,
-    encode_options,
-)
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode

@@ -23,9 +23,7 @@ from dwd.net.middleware.current import changed, is_serving
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, upgrade_under_way
-from dwd.objects.core.encryption_options import (
-    ENCRYPTION_OPTIONS,
-)
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
 from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 

@@ -20,11 +20,7 @@ from dwd.objects.access.stored_format import decode_object, encode_object
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
-from dwd.objects.core.encryption_options import (
-    ENCRYPTION_OPTIONS,
-    OPTIONS_VERSION,
-    decode_options,
-)
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, decode_options
 from dwd.objects.documents import known_document, require_known
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.grantees import list_wanted

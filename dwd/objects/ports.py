@@ -16,9 +16,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access_port import AccessControl
-from dwd.objects.core.encryption_options import (
-    EncryptionOptions,
-)
+from dwd.objects.core.encryption_options import EncryptionOptions
 from dwd.objects.core.lifecycle_actions import Due
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption

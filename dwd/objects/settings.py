@@ -1,7 +1,5 @@
 """The settings of the cluster that say what new buckets are like."""
 
-from __future__ import annotations
-
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import SWITCH, OneOf, Size, Whole
 from dwd.base.units import GIB, KIB

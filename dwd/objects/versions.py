@@ -37,15 +37,7 @@ from dwd.objects.consistency import (
 from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import parse_version, version_name
-from dwd.objects.values import (
-    Caller,
-    Deletion,
-    ObjectHeaders,
-    ObjectInfo,
-    VersionInfo,
-    VersionPage,
-    VersionRequest,
-)
+from dwd.objects.values import Caller, Deletion, ObjectHeaders, ObjectInfo, VersionInfo, VersionPage, VersionRequest
 
 DESCRIBE_TRIES = 5
 

@@ -1,7 +1,5 @@
 """Metrics of the host."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.metrics import Audience, counter, gauge, histogram
 
 PROPOSALS = counter(

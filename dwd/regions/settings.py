@@ -1,7 +1,5 @@
 """The cluster settings of failover and of strong consistency."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.settings.declaration import Setting

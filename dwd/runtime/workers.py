@@ -16,14 +16,7 @@ import structlog
 
 from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import (
-    DeadlineExceeded,
-    DwError,
-    InvariantViolation,
-    NotFound,
-    OutcomeUnknown,
-    Unavailable,
-)
+from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience

@@ -1,7 +1,5 @@
 """The services of the storage system itself, and who may call each method. Features declare their own."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import (
     ADMIN,
     CONTENTS,

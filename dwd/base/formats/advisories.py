@@ -1,7 +1,5 @@
 """The terms and defaults of scans for vulnerabilities, which dwctl's options and a node's settings share."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 OSV_URL = "https://api.osv.dev/v1"

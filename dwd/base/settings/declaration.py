@@ -13,13 +13,8 @@ from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, RegionId
 from dwd.base.policy import TIERS, Tier
-from dwd.base.settings.keys import (
-    CLUSTER,
-    Scope,
-)
-from dwd.base.settings.keys import (
-    Level as Level,  # noqa: PLC0414 - a declaration names it
-)
+from dwd.base.settings.keys import CLUSTER, Scope
+from dwd.base.settings.keys import Level as Level  # noqa: PLC0414 - a declaration names it
 from dwd.base.settings.kinds import Kind, OneOf
 
 BAD_VALUE = "settings.bad_value"

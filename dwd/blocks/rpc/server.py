@@ -17,13 +17,7 @@ import grpc
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import (
-    Busy,
-    DwError,
-    InvalidArgument,
-    InvariantViolation,
-    StorageFailed,
-)
+from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB

@@ -1,7 +1,5 @@
 """Evaluates alert rules, and notifies people through their channels."""
 
-from __future__ import annotations
-
 from dwd.api.admin.points import CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, STATUS, STATUS_OR_NODE
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records

@@ -1,7 +1,5 @@
 """Rules about the audit trail."""
 
-from __future__ import annotations
-
 from dwd.base.ids import AUDIT_GROUP
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit

@@ -1,7 +1,5 @@
 """Records requests in a tamper-evident log, archives the log, and exports it to a SIEM."""
 
-from __future__ import annotations
-
 from dwd.api.admin.points import NODE_STATUS, SETTINGS_CHECKS, SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records

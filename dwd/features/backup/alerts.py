@@ -1,7 +1,5 @@
 """Alert rules for jobs and backups. They apply whether or not backups are in use."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity

@@ -1,7 +1,5 @@
 """Backs buckets up into repositories, archives their changes, and restores them."""
 
-from __future__ import annotations
-
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records

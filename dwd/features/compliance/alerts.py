@@ -1,7 +1,5 @@
 """Rules about the checks of compliance, and about emergency access."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import level

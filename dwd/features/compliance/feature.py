@@ -1,7 +1,5 @@
 """Classifies data, enforces the controls of a compliance framework, and reports to auditors."""
 
-from __future__ import annotations
-
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records

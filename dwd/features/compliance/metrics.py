@@ -1,7 +1,5 @@
 """The metrics of compliance. Every node declares them, also while no framework is enabled."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 
 REFUSED = counter(

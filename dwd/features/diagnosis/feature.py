@@ -1,7 +1,5 @@
 """Finds problems: `dwctl doctor`, `dwctl top` and support bundles."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 

@@ -1,7 +1,5 @@
 """Alert rules for drills."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity

@@ -1,7 +1,5 @@
 """Detects attacks on the listeners, and throttles or locks out their sources."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import ADMIN, EVERYBODY, NODES_ONLY, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.intrusion.core.settings import SETTINGS

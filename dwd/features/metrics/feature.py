@@ -1,7 +1,5 @@
 """Keeps a history of each node's metrics, and answers queries across the nodes."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.sql.points import SQL_TABLES

@@ -1,7 +1,5 @@
 """Runs scripted procedures as durable jobs, with approvals."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import OPERATE, READ, RUNNING, STATUS
 from dwd.api.plugins.feature import Feature, JobSpec, Service
 from dwd.api.points import CONSOLE_PAGES

@@ -1,7 +1,5 @@
 """Counts requests against service level objectives, and tracks their error budgets."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES

@@ -1,7 +1,5 @@
 """Answers SQL over files in buckets and over the cluster's own state."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import LISTENERS, REST_ENDPOINTS

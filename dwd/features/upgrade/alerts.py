@@ -1,7 +1,5 @@
 """Rules about upgrades that an operator has walked away from."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity

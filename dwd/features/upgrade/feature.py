@@ -1,7 +1,5 @@
 """Upgrades and rolls back a running cluster, node by node."""
 
-from __future__ import annotations
-
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records

@@ -1,7 +1,5 @@
 """Rules about known vulnerabilities in what the nodes run. Nodes with the same software share one alert."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, level

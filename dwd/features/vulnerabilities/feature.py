@@ -1,7 +1,5 @@
 """Lists what each node runs, and scans it for known vulnerabilities."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import READ_OR_NODE
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.alerting.points import ALERT_RULES

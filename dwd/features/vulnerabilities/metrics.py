@@ -1,7 +1,5 @@
 """The gauges of scans. Every node declares them, also one without a source of advisories."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.metrics import Audience, gauge
 
 FAILING = gauge(

@@ -15,11 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from dwd.base.errors import (
-    Conflict,
-    DwError,
-    InvariantViolation,
-)
+from dwd.base.errors import Conflict, DwError, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import idempotency as answers

@@ -21,12 +21,7 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolati
 from dwd.base.ids import NodeId, stamp_ms
 from dwd.base.units import first_few, format_duration
 from dwd.cluster.decommission.rpc.certificates import Held
-from dwd.meta.core.control.commands import (
-    AUTHORITIES_VERSION,
-    DropAuthority,
-    StageAuthority,
-    SwitchAuthority,
-)
+from dwd.meta.core.control.commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState, ClusterRow, NodeRow
 from dwd.meta.core.query import Query

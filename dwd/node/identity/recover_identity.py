@@ -20,13 +20,7 @@ import os
 from datetime import UTC, datetime, timedelta
 
 from dwd.base.clock import Clock
-from dwd.base.errors import (
-    Conflict,
-    Corrupt,
-    DwError,
-    NotFound,
-    SafetyRefused,
-)
+from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, Stamp, hex_id, stamp_ms
 from dwd.meta.core.control import read

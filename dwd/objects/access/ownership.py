@@ -3,8 +3,6 @@
 Source: AWS "Controlling ownership of objects and disabling ACLs for your bucket".
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -12,15 +12,7 @@ from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
 from dwd.objects.upload_port import Body
-from dwd.objects.values import (
-    Caller,
-    Checksum,
-    CompletedPart,
-    ListRequest,
-    ObjectHeaders,
-    ObjectInfo,
-    Precondition,
-)
+from dwd.objects.values import Caller, Checksum, CompletedPart, ListRequest, ObjectHeaders, ObjectInfo, Precondition
 from dwd.runtime.files import Buffer
 
 CALL_SECONDS = 30.0

@@ -17,16 +17,7 @@ from dwd.base.errors import Busy, Conflict, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.base.units import MIB
 from dwd.raft.core.configuration_codec import encode_configuration
-from dwd.raft.core.types import (
-    NO_REPLICA,
-    Configuration,
-    Entry,
-    EntryKind,
-    HardState,
-    Member,
-    MemberRole,
-    SnapshotMeta,
-)
+from dwd.raft.core.types import NO_REPLICA, Configuration, Entry, EntryKind, HardState, Member, MemberRole, SnapshotMeta
 from dwd.raft.ports import LogStore, LogWrite, StateMachine
 from dwd.runtime.serial import Lane
 

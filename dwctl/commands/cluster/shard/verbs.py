@@ -1,7 +1,5 @@
 """dwctl shard: gathers its verbs."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.cluster.shard import changes, mode, status

@@ -1,7 +1,5 @@
 """dwctl alert: gathers its verbs."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.alerting import alerts, channels, escalation, outbox, rules, silence

@@ -1,7 +1,5 @@
 """The verbs of dwctl audit, with their examples."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.audit import exports, records, retention, verify

@@ -1,7 +1,5 @@
 """Gathers the verbs of `dwctl compliance`."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.compliance import classes, controls, crypto, disposal, evidence, frameworks, people, review

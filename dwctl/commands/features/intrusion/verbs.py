@@ -1,7 +1,5 @@
 """dwctl security: gathers its verbs."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.audit import siem

@@ -1,7 +1,5 @@
 """dwctl sql: gathers its verbs."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.sql import activity, query, table

@@ -1,7 +1,5 @@
 """dwctl upgrade: brings every node to another release while clients go on, and back again."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.upgrade import launch, manage, migrations, regions

@@ -1,7 +1,5 @@
 """Every operation on blobs and their buckets, with what carries it out."""
 
-from __future__ import annotations
-
 from dwd.api.rest.blobs import batches, buckets, delete, get, page, put
 from dwd.api.rest.exchange import Endpoint
 from dwd.net.middleware.request import Effect

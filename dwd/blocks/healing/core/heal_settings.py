@@ -1,7 +1,5 @@
 """The settings of the cluster that steer healing."""
 
-from __future__ import annotations
-
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import OrWord, Size, Whole
 from dwd.base.units import KIB, TIB

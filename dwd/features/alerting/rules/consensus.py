@@ -1,7 +1,5 @@
 """Rules about the Raft groups."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, gain, level

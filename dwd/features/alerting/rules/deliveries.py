@@ -1,7 +1,5 @@
 """Rules about the delivery of alerts."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import level

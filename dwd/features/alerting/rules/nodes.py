@@ -1,7 +1,5 @@
 """Rules about nodes and their daemons."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.composite import Absence, Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit

@@ -1,7 +1,5 @@
 """Rules about other regions, and about what else is sent away."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity

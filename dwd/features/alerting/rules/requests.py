@@ -1,7 +1,5 @@
 """Rules about what clients send, and what they get."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.anomaly import Anomaly
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio
 from dwd.features.alerting.core.conditions.signal import Signal, Unit

@@ -1,7 +1,5 @@
 """Declares the gauges of the cluster's state. Each is 0 while all is well, so a series that ends means something."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from dwd.runtime.observability.metrics import Audience, Gauge, Label, gauge

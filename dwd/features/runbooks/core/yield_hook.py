@@ -1,7 +1,5 @@
 """Provides the hook through which a caller throttles or cancels an evaluation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 

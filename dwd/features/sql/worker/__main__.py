@@ -4,8 +4,6 @@
 Hazard: a daemon of any release may start this file after an upgrade. The first argument must therefore never change.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

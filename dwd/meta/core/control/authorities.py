@@ -11,12 +11,7 @@ from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import NodeId, Stamp
-from dwd.meta.core.control.commands import (
-    AuthorityCommand,
-    DropAuthority,
-    StageAuthority,
-    SwitchAuthority,
-)
+from dwd.meta.core.control.commands import AuthorityCommand, DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState
 from dwd.meta.core.control.state import Control, Part, check_blob

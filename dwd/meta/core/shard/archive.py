@@ -11,14 +11,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, moves, versions
-from dwd.meta.core.shard.commands import (
-    DueRestores,
-    GetSchemeUse,
-    Restored,
-    RestoresAnswer,
-    RestoreVersion,
-    SchemeUse,
-)
+from dwd.meta.core.shard.commands import DueRestores, GetSchemeUse, Restored, RestoresAnswer, RestoreVersion, SchemeUse
 from dwd.meta.core.shard.read_objects import page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard, check_facts

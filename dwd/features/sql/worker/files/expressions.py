@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-from duckdb import (
-    CaseExpression,
-    ConstantExpression,
-    Expression,
-    FunctionExpression,
-    col,
-)
+from duckdb import CaseExpression, ConstantExpression, Expression, FunctionExpression, col
 from duckdb.sqltypes import VARCHAR
 
 from dwd.features.sql.worker.files.reader_errors import HINT_MARK
