@@ -51,6 +51,9 @@ _MACROS: Mapping[str, LiteralString] = {
     "version": "() AS 'PostgreSQL ' || getvariable('settings')['server_version']",
     "current_setting": "(a, b := false) AS coalesce(getvariable('settings')[lower(a)], "
     "CASE WHEN NOT b THEN error('a session has no setting ' || a) END)",
+    "set_config": "(a, b, c) AS if(getvariable('settings')[lower(a)] = b, b, "
+    "error('a query cannot change a setting; use SET'))",
+    "pg_my_temp_schema": "() AS 0::BIGINT",
     "pg_is_in_recovery": "() AS false",
     "pg_encoding_to_char": "(a) AS CASE WHEN a = 6 THEN 'UTF8' ELSE '' END",
     # The casts to regclass and its kin become calls of these.
@@ -62,6 +65,8 @@ _MACROS: Mapping[str, LiteralString] = {
     "regnamespace_name": f"(a) AS {_name_or_oid('schemas')}",
     "regproc_oid": f"(a) AS {_BARE}",
     "regproc_name": "(a) AS a::VARCHAR",
+    "regproc_number": "(a) AS getvariable('functions')[a]::BIGINT",
+    "regtype_names": "(a) AS list_transform(a, lambda v: coalesce(getvariable('types')[v::VARCHAR], v::VARCHAR))",
     "to_regclass": f"(a) AS {_oid_in('relations')}",
     "to_regtype": f"(a) AS coalesce({_oid_in('types')}, {_oid_in('type_names')})",
     "pg_get_userbyid": "(a) AS getvariable('roles')[a::VARCHAR]",
@@ -70,14 +75,14 @@ _MACROS: Mapping[str, LiteralString] = {
     "col_description": "(a, b) AS getvariable('comments')[a::VARCHAR || '.' || b::VARCHAR]",
     "format_type": "(a, b) AS getvariable('types')[a::VARCHAR] || "
     "CASE WHEN b > 0 THEN '(' || ((b - 4) >> 16) || ',' || ((b - 4) & 65535) || ')' ELSE '' END",
-    "pg_table_is_visible pg_type_is_visible pg_function_is_visible": "(a) AS a IS NOT NULL",
+    "pg_table_is_visible pg_type_is_visible pg_function_is_visible pg_collation_is_visible": "(a) AS a IS NOT NULL",
     "has_table_privilege": f"(a, b) AS {_MAY_READ}, (who, a, b) AS CASE WHEN {_IS_CALLER} THEN {_MAY_READ} END",
     "has_schema_privilege has_database_privilege": _READS_ONLY,
     "pg_relation_is_publishable": "(a) AS false",
     # They describe things that do not exist here: defaults, indexes, constraints, rules, triggers and functions.
     "pg_get_constraintdef pg_get_expr pg_get_function_arguments pg_get_function_result "
     "pg_get_indexdef pg_get_partkeydef pg_get_ruledef pg_get_statisticsobjdef_columns "
-    "pg_get_triggerdef pg_tablespace_location shobj_description": _NOTHING,
+    "pg_get_serial_sequence pg_get_triggerdef pg_tablespace_location shobj_description": _NOTHING,
     "pg_database_size pg_relation_size pg_stat_get_numscans pg_table_size pg_total_relation_size": _UNKNOWN_SIZE,
     "array_lower": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN 1 END",
     "array_upper": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN len(a) END",

@@ -1,45 +1,28 @@
-"""Edits the forms with which drivers read the catalogue, and defines the functions that only they call.
+"""Edits the forms with which drivers read the catalogue.
 
 It runs before the dialect. Invariants: an edit holds no value, and the guard checks the edited text.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import LiteralString
+from functools import partial
 
 from dwd.base.errors import DwError
-from dwd.base.sql_text import identifier
 from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.statements import Mode
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.edits import Edit, edited, origin
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
-from dwd.features.sql.worker.postgres.contents import TYPE_FUNCTIONS, Contents
+from dwd.features.sql.guard.tokens import Kind, tokens
+from dwd.features.sql.worker.postgres.contents import TYPE_FUNCTIONS
 from dwd.features.sql.worker.postgres.dialect import check_postgres
 from dwd.features.sql.worker.postgres.placeholders import read_placeholders, require_named_columns, with_numbers
+from dwd.features.sql.worker.postgres.rewriter import NAMES_OF_OIDS, token_at
 from dwd.features.sql.worker.query import Query
 
-_NOTHING = Token(Kind.SIGN, "", 0, 0)
-_OID_TYPES = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _EQUALITY = frozenset({"=", "<>", "!="})
 _LITERALS = frozenset({Kind.STRING, Kind.PARAMETER})
-_MACROS: Mapping[str, tuple[LiteralString, str]] = {
-    "pg_collation_is_visible": ("(a) AS a IS NOT NULL", ""),
-    "pg_get_serial_sequence": ("(a, b) AS NULL::VARCHAR", ""),
-    "pg_my_temp_schema": ("() AS 0::BIGINT", ""),
-    "regproc_number": ("(a) AS getvariable('functions')[a]::BIGINT", "functions"),
-    "regtype_names": (
-        "(a) AS list_transform(a, lambda v: coalesce(getvariable('types')[v::VARCHAR], v::VARCHAR))",
-        "types",
-    ),
-    "set_config": (
-        "(a, b, c) AS if(getvariable('settings')[lower(a)] = b, b, error('a query cannot change a setting; use SET'))",
-        "settings",
-    ),
-}
-"""Each function's definition, and the lookup of `Contents` that it reads."""
 
 
 def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int]]:
@@ -63,20 +46,13 @@ def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int
         require_named_columns(checked)
     if describes:
         checked = with_numbers(checked)
-    lower = text.lower()
-    for name, (definition, lookup) in _MACROS.items():
-        if name in lower:
-            query.connection.execute(f"CREATE TEMP MACRO {identifier(name)}{definition}")
-            if lookup:
-                pairs = Contents(query.catalogue, query.statement.settings).lookup(lookup)
-                statement = f"SET VARIABLE {identifier(lookup)} = map(?::VARCHAR[], ?::VARCHAR[])"
-                query.connection.execute(statement, [list(pairs), list(pairs.values())])
     return checked, lambda offset: original(inner(offset))
 
 
 class _Forms:
     def __init__(self, text: str) -> None:
         self._tokens = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+        self._at = partial(token_at, self._tokens)
 
     def edits(self) -> Iterator[Edit]:
         names = {token.name for token in self._tokens}
@@ -102,7 +78,7 @@ class _Forms:
     def _cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
         """CAST(x AS regclass) becomes the call that the dialect makes of x::regclass."""
         cast, kind, keyword = self._at(opening - 1), self._at(closing - 1), self._at(self._path_start(closing - 1) - 1)
-        if cast.word == "cast" and keyword.word == "as" and kind.name in _OID_TYPES:
+        if cast.word == "cast" and keyword.word == "as" and kind.name in NAMES_OF_OIDS:
             is_name = self._at(opening + 1).kind in _LITERALS
             yield Edit(cast.start, cast.end, f"{kind.name}_{'oid' if is_name else 'name'}")
             yield Edit(keyword.start, kind.end)
@@ -114,7 +90,7 @@ class _Forms:
         if (kind.name, first.word, second.word) == ("regtype", "[", "]"):
             yield Edit(start, start, " regtype_names(")
             yield Edit(cast.start, second.end, ")")
-        elif kind.name in _OID_TYPES and first.word in _EQUALITY and self._literal_type(last + 2) == kind.name:
+        elif kind.name in NAMES_OF_OIDS and first.word in _EQUALITY and self._literal_type(last + 2) == kind.name:
             # The other side is an oid, so this one must not become a name.
             yield Edit(start, start, f" {kind.name}_oid(")
             yield Edit(cast.start, kind.end, ")")
@@ -142,6 +118,3 @@ class _Forms:
         for _ in range(2):
             index += 2 * (self._at(index + 1).word == ".")
         return index
-
-    def _at(self, index: int) -> Token:
-        return self._tokens[index] if 0 <= index < len(self._tokens) else _NOTHING

@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 from dwd.features.sql.core.statements import Statement, Value
 from dwd.features.sql.guard.edits import Edit
@@ -18,8 +19,7 @@ from dwd.features.sql.postgres.core.types import BY_OID, PgType
 INFORMATION_SCHEMA = "information"
 """It stands in for information_schema, in which DuckDB lets nobody create a view."""
 
-_NOTHING = Token(Kind.SIGN, "", 0, 0)
-_NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
+NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _TYPES = {"name": "VARCHAR"}
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
@@ -31,6 +31,7 @@ class Rewriter:
     def __init__(self, statement: Statement) -> None:
         self._statement = statement
         self._tokens = [token for token in tokens(statement.text) if token.kind is not Kind.COMMENT]
+        self._at = partial(token_at, self._tokens)
         self._partners = _partners(self._tokens)
         self.values = dict(statement.parameters)
         self.names = {token.name for token in self._tokens}
@@ -87,7 +88,7 @@ class Rewriter:
         cast, kind = self._at(index), self._at(self._unqualified(index + 1))
         if kind.name in _TYPES:
             yield Edit(kind.start, kind.end, _TYPES[kind.name])
-        elif kind.name in _NAMES_OF_OIDS:
+        elif kind.name in NAMES_OF_OIDS:
             is_name = self._at(index - 1).kind in {Kind.STRING, Kind.PARAMETER}
             function = f"{kind.name}_{'oid' if is_name else 'name'}"
             self.names.add(function)
@@ -141,8 +142,9 @@ class Rewriter:
     def _unqualified(self, index: int) -> int:
         return index + 2 if self._at(index).name == "pg_catalog" and self._at(index + 1).word == "." else index
 
-    def _at(self, index: int) -> Token:
-        return self._tokens[index] if 0 <= index < len(self._tokens) else _NOTHING
+
+def token_at(found: list[Token], index: int) -> Token:
+    return found[index] if 0 <= index < len(found) else Token(Kind.SIGN, "", 0, 0)
 
 
 def _needs_cast(kind: PgType, value: Value) -> bool:
