@@ -6,10 +6,11 @@ import io
 
 import duckdb
 import pyarrow as pa
-from duckdb import CaseExpression, ConstantExpression, DuckDBPyRelation, Expression, FunctionExpression
+from duckdb import DuckDBPyRelation, Expression
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.features.sql.worker.encoders.base import columns_of, with_leaves
+from dwd.features.sql.worker.files.expressions import call, choose
 
 _AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
 """Arrow would drop the zone, show DuckDB's inner form, repeat a dictionary, or overflow where nothing can check it."""
@@ -56,9 +57,8 @@ class ArrowEncoder:
 
 def _exact(column: Expression, kind: DuckDBPyType) -> Expression:
     if kind.id == "interval":
-        too_long = FunctionExpression("abs", FunctionExpression("hour", column)) > ConstantExpression(_HOURS_MAX)
-        refusal = ConstantExpression("an interval has more hours than Arrow can hold; cast it to VARCHAR")
-        return CaseExpression(too_long, FunctionExpression("error", refusal)).otherwise(column)
+        refusal = call("error", "an interval has more hours than Arrow can hold; cast it to VARCHAR")
+        return choose(call("abs", call("hour", column)) > _HOURS_MAX, refusal, column)
     portable = with_leaves(kind, _portable)
     return column if str(portable) == str(kind) else column.cast(portable)
 

@@ -13,10 +13,9 @@ from duckdb.sqltypes import DOUBLE, TIMESTAMP_TZ, VARCHAR, DuckDBPyType
 
 from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.features.sql.worker.files.notations import Notation
+from dwd.features.sql.worker.syntax import inference
 
-INTEGERS = frozenset(
-    sign + size for sign in ("", "u") for size in ("tinyint", "smallint", "integer", "bigint", "hugeint")
-)
+INTEGERS = frozenset(map(str.lower, inference.INTEGERS))
 _NUMERIC = INTEGERS | {"float", "double", "decimal"}
 
 

@@ -8,12 +8,13 @@ from functools import cached_property
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes, parse
+from dwd.features.sql.worker.syntax.scopes import is_plain_star, sort_keys
+from dwd.features.sql.worker.tables.constants import arguments
 
 _BY_MAGNITUDE = re.compile(r"sum|avg|mean|min|max|median|quantile\w*|greatest|least|round|abs|[-+*/]")
 _BY_SECOND_ARGUMENT = re.compile(r"arg_?(min|max)\w*|(min|max)_by")
 _ALL = "*"
 _PARSERS = frozenset({"strptime", "try_strptime", "to_date", "to_timestamp"})
-_OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
 _POSITION = re.compile(r"[0-9]{1,5}")
 _INEQUALITIES = ("COMPARE_LESS", "COMPARE_GREATER", "COMPARE_BETWEEN")
 
@@ -69,7 +70,7 @@ class Usage:
         """The expressions and tables that the numbers in ORDER BY lead to, each with the position in it."""
         entries = (entry for node in self._nodes for entry in node.get("cte_map", {}).get("map", ()))
         named = {entry["key"].lower(): entry["value"] for entry in entries}
-        literals = ((node, key.get("literal", {})) for node in self._nodes for key in _sort_keys(node))
+        literals = ((node, key.get("literal", {})) for node in self._nodes for key in sort_keys(node))
         pending = [(node, int(one["text"])) for node, one in literals if _POSITION.fullmatch(one.get("text", ""))]
         found: dict[tuple[int, int], tuple[Node, int]] = {}
         while pending:
@@ -122,17 +123,13 @@ def _column(node: Node) -> list[str]:
 def _ordered(node: Node) -> Iterator[Node]:
     function, selected = node.get("function_name", "").lower(), node.get("select_list", ())
     if _BY_MAGNITUDE.fullmatch(function):
-        yield from (one["expression"] for one in node.get("arguments", ()))
+        yield from arguments(node)
     elif _BY_SECOND_ARGUMENT.fullmatch(function):
-        yield from (one["expression"] for one in node.get("arguments", ())[1:])
+        yield from arguments(node)[1:]
     elif node.get("class") in {"COMPARISON", "BETWEEN"} and node["type"].startswith(_INEQUALITIES):
         yield from (node[side] for side in ("left", "right", "input") if side in node)
-    for key in _sort_keys(node):
+    for key in sort_keys(node):
         yield from selected if key["class"] == "STAR" else [key]  # the star is ORDER BY ALL
-
-
-def _sort_keys(node: Node) -> list[Node]:
-    return [one["expression"] for owner in (node, *node.get("modifiers", ())) for one in owner.get("orders", ())]
 
 
 def _origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
@@ -146,7 +143,7 @@ def _origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Ite
     after_star = False
     for at, item in enumerate(node.get("select_list", ())[:position], 1):
         if item["class"] == "STAR":
-            is_plain = not after_star and {field for field, value in item.items() if value} <= _OF_PLAIN_STAR
+            is_plain = not after_star and is_plain_star(item)
             source, after_star = node["from_table"], True
             yield source if is_plain and source["type"] != "JOIN" else item, position - at + 1
         elif at == position:

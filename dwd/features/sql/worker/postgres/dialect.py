@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from dwd.base.errors import DwError
@@ -12,7 +12,7 @@ from dwd.features.sql.core.errors import Failure, position
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked, Read, Vocabulary
-from dwd.features.sql.guard.edits import edited, origin
+from dwd.features.sql.guard.edits import Edit, edited, origin
 from dwd.features.sql.guard.reads import PATTERNS_MAX
 from dwd.features.sql.postgres.core.parameters import elements_of
 from dwd.features.sql.postgres.core.settings import DATABASE, SCHEMA
@@ -31,10 +31,6 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
     """Returns the statement as it may run, and what turns a byte offset into its text into the caller's position."""
     rewriting = Rewriter(query.statement)
     text = edited(query.statement.text, rewriting.edits)
-
-    def original(place: int) -> int:
-        return origin(text, rewriting.edits, len(text[: place - 1].encode())) + 1
-
     # The guard lets a refused function pass only if it is replaced for this very query.
     functions = FUNCTIONS & rewriting.names
     vocabulary = Vocabulary(
@@ -43,16 +39,10 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         functions=functions,
         table_functions=functions & {"pg_get_keywords"} | SET_FUNCTIONS,
     )
-    try:
+    with relocating(text, rewriting.edits) as original:
         checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)
-    except DwError as error:
-        if place := position(error):
-            error.fields["position"] = original(place)
-        raise
-    connection, contents = (
-        query.connection,
-        Contents(query.catalogue, query.statement.settings, query.statement.cursors),
-    )
+    connection = query.connection
+    contents = Contents(query.catalogue, query.statement.settings, query.statement.cursors)
     define(connection, functions, contents)
     for path in checked.relations:
         name = _RELATIONS[path]
@@ -62,6 +52,21 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
             connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
     reads = tuple(_with_lists(read, query.statement.parameters.values()) for read in checked.reads)
     return replace(checked, reads=reads), lambda offset: original(checked.position(offset))
+
+
+@contextmanager
+def relocating(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int]]:
+    """Gives what turns a position in the edited text into one before the edits, and applies it to errors."""
+
+    def original(place: int) -> int:
+        return origin(text, edits, len(text[: place - 1].encode())) + 1
+
+    try:
+        yield original
+    except DwError as error:
+        if place := position(error):
+            error.fields["position"] = original(place)
+        raise
 
 
 def _with_lists(read: Read, parameters: Collection[Value]) -> Read:

@@ -9,14 +9,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.errors import DwError
-from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.statements import Mode
 from dwd.features.sql.guard.checked import Checked
-from dwd.features.sql.guard.edits import Edit, edited, origin
+from dwd.features.sql.guard.edits import Edit, edited
 from dwd.features.sql.guard.tokens import Kind, tokens
 from dwd.features.sql.worker.postgres.contents import TYPE_FUNCTIONS
-from dwd.features.sql.worker.postgres.dialect import check_postgres
+from dwd.features.sql.worker.postgres.dialect import check_postgres, relocating
 from dwd.features.sql.worker.postgres.placeholders import read_placeholders, require_named_columns, with_numbers
 from dwd.features.sql.worker.postgres.rewriter import NAMES_OF_OIDS, token_at
 from dwd.features.sql.worker.query import Query
@@ -32,16 +30,8 @@ def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int
     forms = _Forms(query.statement.text).edits()
     edits = sorted([*reads, *(one for one in forms if not any(read.start <= one.start < read.end for read in reads))])
     text = edited(query.statement.text, edits)
-
-    def original(place: int) -> int:
-        return origin(text, edits, len(text[: place - 1].encode())) + 1
-
-    try:
+    with relocating(text, edits) as original:
         checked, inner = check_postgres(replace(query, statement=replace(query.statement, text=text)))
-    except DwError as error:
-        if place := position(error):
-            error.fields["position"] = original(place)
-        raise
     if reads:
         require_named_columns(checked)
     if describes:

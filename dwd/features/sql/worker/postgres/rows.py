@@ -17,16 +17,7 @@ from itertools import islice
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from duckdb import (
-    CaseExpression,
-    ColumnExpression,
-    ConstantExpression,
-    DuckDBPyRelation,
-    Expression,
-    FunctionExpression,
-    LambdaExpression,
-    sqltype,
-)
+from duckdb import ColumnExpression, DuckDBPyRelation, Expression, LambdaExpression, sqltype
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.features.sql.core.errors import Failure
@@ -34,6 +25,7 @@ from dwd.features.sql.postgres.core.frontend import spread
 from dwd.features.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
 from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, joined
 from dwd.features.sql.worker.encoders.lines import finite
+from dwd.features.sql.worker.files.expressions import call, choose
 from dwd.features.sql.worker.postgres.nested_json import unquoted, with_strings
 from dwd.features.sql.worker.postgres.translation.text_forms import corrections
 
@@ -80,7 +72,7 @@ def _flat(column: Expression, kind: DuckDBPyType) -> Expression:
     """A nested value becomes JSON. What is JSON already stays as it is, because DuckDB would round its numbers."""
     if not _is_nested(kind):
         return column
-    return FunctionExpression("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
+    return call("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
 
 
 def _restored(values: Values, kind: DuckDBPyType) -> Values:
@@ -105,15 +97,15 @@ def _selected(column: Expression, source: str, *, binary: bool) -> Expression:
     kind = type_of(source)
     if kind.element is not None:
         element = _selected(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
-        return FunctionExpression("list_transform", column, LambdaExpression("element", element))
+        return call("list_transform", column, LambdaExpression("element", element))
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
         text = _AS_TEXT.get(kind.name, _text)(value)
         for pattern, replacement in corrections(source):
-            text = _call("regexp_replace", text, pattern, replacement, "g")
+            text = call("regexp_replace", text, pattern, replacement, "g")
         return text
     if kind.name == "uuid":
-        return FunctionExpression("unhex", _call("replace", _text(value), "-", ""))
+        return call("unhex", call("replace", _text(value), "-", ""))
     return _text(value) if kind.name == "json" else value
 
 
@@ -197,26 +189,19 @@ def _binary_array(elements: list[bytes | None], kind: PgType) -> bytes:
     return head + b"".join(_NULL if one is None else len(one).to_bytes(4) + one for one in elements)
 
 
-def _call(name: str, value: Expression, *constants: str) -> Expression:
-    return FunctionExpression(name, value, *map(ConstantExpression, constants))
-
-
 def _text(value: Expression) -> Expression:
     return value.cast(VARCHAR)
 
 
 def _float(value: Expression) -> Expression:
-    finite = _call("regexp_replace", _text(value), r"\.0$", "")
-    return (
-        CaseExpression(FunctionExpression("isnan", value), ConstantExpression("NaN"))
-        .when(FunctionExpression("isinf", value), _call("replace", _text(value), "inf", "Infinity"))
-        .otherwise(finite)
-    )
+    finite = call("regexp_replace", _text(value), r"\.0$", "")
+    infinite = call("replace", _text(value), "inf", "Infinity")
+    return choose(call("isnan", value), "NaN", choose(call("isinf", value), infinite, finite))
 
 
 _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
-    "bool": lambda value: _call("regexp_extract", _text(value), "."),
-    "bytea": lambda value: FunctionExpression("||", ConstantExpression("\\x"), _call("lower", _call("hex", value))),
+    "bool": lambda value: call("regexp_extract", _text(value), "."),
+    "bytea": lambda value: call("||", "\\x", call("lower", call("hex", value))),
     "float4": _float,
     "float8": _float,
 }

@@ -61,6 +61,10 @@ def column(*path: str) -> Node:
     return {"class": "COLUMN_REF", "type": "COLUMN_REF", "column_names": list(path)}
 
 
+def connected(word: str, *tests: Node) -> Node:
+    return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": list(tests)} if tests[1:] else tests[0]
+
+
 def select(*items: Node, **clauses: object) -> Node:
     return {**PLAIN_SELECT, "select_list": list(items), **clauses}
 

@@ -11,6 +11,8 @@ from dwd.features.sql.guard.tree import children, nodes
 from dwd.features.sql.worker.syntax.expressions import literal_of, select
 from dwd.features.sql.worker.tables.constants import arguments
 
+_OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
@@ -154,6 +156,14 @@ def name_of(item: Node) -> str:
 
 def alias_of(source: Node) -> str:
     return str(source.get("alias") or source.get("table_name", ""))
+
+
+def is_plain_star(item: Node) -> bool:
+    return item["class"] == "STAR" and {field for field, value in item.items() if value} <= _OF_PLAIN_STAR
+
+
+def sort_keys(node: Node) -> list[Node]:
+    return [one["expression"] for owner in (node, *node.get("modifiers", ())) for one in owner.get("orders", ())]
 
 
 def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope | None:

@@ -19,7 +19,7 @@ _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     ELSE $1::DECIMAL(28, 9) END"""
 
 
-def widened(context: Context, given: list[Node]) -> list[Node]:
+def _widened(context: Context, given: list[Node]) -> list[Node]:
     """PostgreSQL computes in double precision where a `real` meets another type of number."""
     kinds = [context.kind(one) for one in given]
     if {"int", "decimal"}.isdisjoint(kinds):
@@ -29,7 +29,7 @@ def widened(context: Context, given: list[Node]) -> list[Node]:
 
 def _operator(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
-    left, right = widened(context, [_beside(context, left, right), _beside(context, right, left)])
+    left, right = _widened(context, [_beside(context, left, right), _beside(context, right, left)])
     kinds = {context.kind(left), context.kind(right)}
     widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:

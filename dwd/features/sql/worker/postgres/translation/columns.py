@@ -11,7 +11,7 @@ from dwd.features.sql.worker.postgres.translation.context import Context, unsupp
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
-from dwd.features.sql.worker.syntax.scopes import first_select, name_of
+from dwd.features.sql.worker.syntax.scopes import first_select, name_of, sort_keys
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 SET_FUNCTIONS = frozenset(
@@ -154,13 +154,14 @@ def recursive_query(context: Context, node: Node) -> None:
 def format_result(context: Context) -> None:
     """Pads char(n), and writes a row as text."""
     query = context.tree
-    orders = [order["expression"] for node in query.get("modifiers", ()) for order in node.get("orders", ())]
     for at, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
             query["select_list"][at] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
         elif function_name(item) == "row" or is_whole_row(context, item):
-            if any(name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in orders):
+            if any(
+                name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in sort_keys(query)
+            ):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
             query["select_list"][at] = output(context, bare) | name
 

@@ -5,7 +5,16 @@ from __future__ import annotations
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.worker.postgres.translation.context import Context
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, mapped, operands
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    connected,
+    constant,
+    fill,
+    literal_of,
+    mapped,
+    operands,
+)
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 _EQUAL = "COMPARE_EQUAL"
@@ -33,7 +42,7 @@ def null_test(_: Context, node: Node) -> Node | None:
     """A row is NULL, or is not NULL, if that holds for all of its fields."""
     (row,) = node["children"]
     fields = arguments(row) if function_name(row) == "row" else []
-    return _joined("AND", [node | {"children": [one]} for one in fields]) if fields else None
+    return connected("AND", *(node | {"children": [one]} for one in fields)) if fields else None
 
 
 def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
@@ -49,14 +58,10 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
         return node
 
     if "THAN" not in how:
-        each = [_joined("AND", [test(_EQUAL, *pair) for pair in zip(left, row, strict=True)]) for row in others]
-        return fill("NOT $1" if "NOT" in how else "$1", _joined("OR", each))
+        each = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]
+        return fill("NOT $1" if "NOT" in how else "$1", connected("OR", *each))
     *pairs, last = zip(left, others[0], strict=True)
     result = test(how, *last)
     for pair in reversed(pairs):
         result = fill("$1 OR $2 AND $3", test(how.removesuffix("OREQUALTO"), *pair), test(_EQUAL, *pair), result)
     return result
-
-
-def _joined(word: str, tests: list[Node]) -> Node:
-    return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": tests} if tests[1:] else tests[0]

@@ -7,7 +7,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes
-from dwd.features.sql.worker.syntax.expressions import call, evaluating_once, fill, mapped
+from dwd.features.sql.worker.syntax.expressions import call, connected, evaluating_once, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import group_keys
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
@@ -42,18 +42,14 @@ def without_overflow(query: Node) -> Node:
         tests = [fill("isfinite($1::DOUBLE)", one) for one in terms]
         test = fill("NOT isfinite($1)", value)
         if node.get("is_operator"):
-            test = _connected("OR", _connected("AND", test, *tests), *_underflows(value, terms))
+            test = connected("OR", connected("AND", test, *tests), *_underflows(value, terms))
         elif any("subquery" in one for one in nodes(value)):
             terms = [value]  # with a second aggregate, each level would repeat the next
         else:
-            test, terms = _connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
+            test, terms = connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
         return evaluating_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
 
     return mapped(query, checked)
-
-
-def _connected(word: str, *tests: Node) -> Node:
-    return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": list(tests)} if tests[1:] else tests[0]
 
 
 def _underflows(node: Node, terms: list[Node]) -> Iterator[Node]:
@@ -64,7 +60,7 @@ def _underflows(node: Node, terms: list[Node]) -> Iterator[Node]:
     if function_name(node) in {"*", "/"}:
         parts = _factors(node, terms)
         tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", one, one) for one in parts)
-        yield _connected("AND", fill("NOT $1::BOOLEAN", node), *tests)
+        yield connected("AND", fill("NOT $1::BOOLEAN", node), *tests)
     for one in parts:
         yield from _underflows(one, terms)
 

@@ -10,9 +10,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.worker.postgres.translation.context import Context
 from dwd.features.sql.worker.syntax.expressions import column
-from dwd.features.sql.worker.syntax.scopes import Scope, alias_of, first_select, tables_of
-
-_OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
+from dwd.features.sql.worker.syntax.scopes import Scope, alias_of, first_select, is_plain_star, sort_keys, tables_of
 
 
 class _Column(NamedTuple):
@@ -25,7 +23,7 @@ class _Column(NamedTuple):
 def expand_stars(context: Context, query: Node) -> None:
     """Changes the select list in place. A star with DuckDB's additions, such as EXCLUDE, stays."""
     items, scope = query["select_list"], context.scopes.of(query)
-    if not any(map(_is_plain_star, items)):
+    if not any(map(is_plain_star, items)):
         return
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
     merges = _merges(query["from_table"])
@@ -37,10 +35,6 @@ def expand_stars(context: Context, query: Node) -> None:
             each = (column(*one.path) | {"alias": one.name if renames else one.path[-1]} for one in found)
             items[at : at + 1] = [one | {"scope": query["scope"]} for one in each]
             query.get("postgres_names", [])[at : at + 1] = [one.name for one in found]
-
-
-def _is_plain_star(item: Node) -> bool:
-    return item["class"] == "STAR" and {field for field, value in item.items() if value} <= _OF_PLAIN_STAR
 
 
 def _merges(source: Node) -> bool:
@@ -61,8 +55,8 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
 
 
 def _require_clear_order(query: Node, repeated: set[str]) -> None:
-    for order in (one for modifier in query.get("modifiers", ()) for one in modifier.get("orders", ())):
-        if (name := fold(".".join(order["expression"].get("column_names", ())))) in repeated:
+    for key in sort_keys(query):
+        if (name := fold(".".join(key.get("column_names", ())))) in repeated:
             raise Failure.INVALID_QUERY.error(
                 f"the sort key {name:.80} is ambiguous", hint="give the columns other names"
             )
@@ -73,7 +67,7 @@ def _of_star(context: Context, scope: Scope, item: Node) -> list[_Column]:
     source = scope.source
     if table := fold(item.get("relation_name", "")):
         source = next((one for one in tables_of(source) if fold(alias_of(one)) == table), None)
-    return _of_source(context, scope, source) if source and _is_plain_star(item) else []
+    return _of_source(context, scope, source) if source and is_plain_star(item) else []
 
 
 def _of_source(context: Context, scope: Scope, source: Node) -> list[_Column]:
