@@ -1362,3 +1362,7 @@ select substring('aabc' from '(a*(?:ab)?).*') -- refused
 select regexp_match('1.5x', '^(\d+\.\d+|\d+)(.*)$')
 select regexp_match('15x', '^(\d+|\d+\.\d+)(.*)$')
 select regexp_replace('1.5x', '(\d+|\d+\.\d+)(.*)', '-')
+
+-- Windows over JSON, the order of jsonb, empty matches and unions of integers
+select id, row_number() over (partition by j::jsonb ->> 'a' order by id) from t order by id
+select id, row_number() over (order by j::json ->> 'a', j::jsonb #>> '{b,1}', id) from t order by id

@@ -55,8 +55,8 @@ _OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
 """The readers of files call their errors invalid input, as functions do."""
 _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
 """A name in double quotes, without its table."""
-_FAILED_CHECK = re.compile(r"""Could not convert string ['"]#range: ([^'"]+)""")
-"""PostgreSQL's dialect reports these by a cast, because DuckDB moves no expression that calls error()."""
+_FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
+"""PostgreSQL's dialect reports these by a cast, because DuckDB neither moves error() nor lets a window use it."""
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _OWN_MISTAKES = (ImportError, AttributeError, NameError)
 """Their messages speak of code. Those of other exceptions may quote data."""
@@ -113,7 +113,7 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
         return of_reader
     failure = _BY_KIND.get(kind)
     if check := _FAILED_CHECK.match(text):
-        failure, text = Failure.OUT_OF_RANGE, check[1]
+        failure, text = Failure.OUT_OF_RANGE if check[1] == "range" else Failure.INVALID_DATA, check[2]
     if failure is Failure.INVALID_DATA and _OF_A_FILE.search(text):
         failure = Failure.INVALID_FILE
     if failure is Failure.INVALID_QUERY:

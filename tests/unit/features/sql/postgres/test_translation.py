@@ -81,6 +81,11 @@ def test_expressions_have_the_values_of_postgresql(sql: Sql) -> None:
     assert dict(zip(ANSWERS, values_in(row), strict=True)) == {text: one.encode() for text, one in ANSWERS.items()}
 
 
+def test_window_may_partition_and_sort_by_members_of_json(sql: Sql) -> None:
+    text = "select rank() over (partition by j::jsonb #>> '{z}' order by j::json ->> 'a') from t order by id"
+    assert ask(sql, text).rows == [[1], [2], [3], [3], [3]]
+
+
 def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
     head = ask(sql, """select count(*), 1 + 1, max(i)::text, '1'::int, 1 as Total, 1 as "Sum" from t""").head
     assert [one.name for one in head.columns] == ["count", "?column?", "max", "int4", "total", "Sum"]

@@ -17,7 +17,7 @@ _EXTRACTING = ("~>", "->>", "~/>", "jsonb_extract", "jsonb_array", "jsonb_typeof
 _ARRAY: LiteralString = "CASE WHEN json_type($1) <> 'ARRAY' THEN error('the JSON value is not an array') ELSE $1 END"
 _OBJECT: LiteralString = "CASE WHEN json_type($1) <> 'OBJECT' THEN error('the JSON value is not an object') ELSE $1 END"
 _POINTER: LiteralString = "'/' || replace(replace($1, '~', '~0'), '/', '~1')"
-_STEP: LiteralString = f"if($1 ~ '^-[0-9]+$', error('a path takes no negative index; use ->'), {_POINTER})"
+_STEP: LiteralString = f"if($1 ~ '^-[0-9]+$', '#data: a path takes no negative index; use ->'::INT::TEXT, {_POINTER})"
 _SPACED: LiteralString = r"""
     regexp_replace($1::VARCHAR || ',', '(?:"(?:[^"\\]|\\.)*"|[^",:])*[,:]', '\0 ', 'g')[:-3]"""
 """Puts a space after each comma and colon of compact JSON, as `jsonb` does."""
@@ -30,7 +30,7 @@ _SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((
 _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{') THEN $1
     WHEN contains($2::VARCHAR, $1) THEN $1 WHEN json_type(json_extract($2, $3)) = 'VARCHAR' THEN $1
     WHEN contains($2::VARCHAR, {_SPACED}) THEN {_SPACED} WHEN $4 = 'json_extract' THEN $1
-    ELSE error('this part of a json value would lose its spaces or escapes; cast the value to jsonb') END"""
+    ELSE '#data: this part of a json value would lose its spaces or escapes; cast the value to jsonb'::INT::TEXT END"""
 """DuckDB extracts compact JSON, and PostgreSQL the text as the document has it."""
 
 

@@ -14,7 +14,7 @@ from dwd.features.sql.worker.syntax.expressions import constant, fill
 # The appended number makes the last match end with the text, so that no match begins inside a string.
 _PROTECTED: LiteralString = r"""CASE WHEN list_bool_or(list_transform(json_keys(concat('[', $1::VARCHAR, ']'), '$..*'),
         lambda "#keys": CASE WHEN len("#keys") > 1 THEN list_unique("#keys") < len("#keys") END))
-    THEN error('a JSON object repeats a key; json_extract() takes its first value')
+    THEN '#data: a JSON object repeats a key; json_extract() takes its first value'::INT::VARCHAR
     WHEN json_type(json_extract($1, $2)) IN ('DOUBLE', 'ARRAY', 'OBJECT')
     AND regexp_matches($1::VARCHAR,
         '(^|[:,\[])\s*-?(\d+\.\d+0|0\.0000\d+|[\d.]{17,}|[\d.]+[eE][-+]?\d+)\s*([,\]}]|$)')
