@@ -1291,7 +1291,7 @@ regexp_replace('<a>x<b>', '<.*?>', '', 'g'), regexp_match(s, '^(.*?)_(.*)$')
 regexp_match('GET https://a.jpeg', '(GET|PUT) (http|https)://(\w+)\.(jpe?g|png)')
 select substring('ab' from 'a?(?:ab)?') -- refused
 select j::jsonb, j::jsonb ->> 'a', count(*) from t where id=1 group by 1
-select j::jsonb->'a' from t where id=1 group by 1 order by j::jsonb->'a'
+select j::jsonb->'a' from t where id=1 group by 1 order by j::jsonb->'a' -- refused
 select j::jsonb->'a' x from t where id=1 group by x having j::jsonb->'a' is not null
 select jsonb_array_elements(j::jsonb) from t where id=3
 select jsonb_array_elements(j::jsonb)::text from t where id=3
@@ -1299,7 +1299,7 @@ select jsonb_array_elements('[{"a":[1,2]}]')->>'a', json_array_elements('[{"a":1
 select e::int from jsonb_array_elements('[1,2]') e where e = '1'
 select j::json->'b'->>1, j::json->>(select 'a'), (select j::json)->>'b' from t where id=1
 select x from (select j::jsonb x from t where id<3) y group by x order by x->>'a'
-select distinct j::jsonb x from t where id=1 order by j::jsonb
+select distinct j::jsonb x from t where id=1 order by j::jsonb -- refused
 select sum((j::json->>'a')::float*2)/sum((j::jsonb->>'a')::float) from t
 select (j::json->>'a')::float*2, sum(f) from t group by j::json->>'a' order by 1
 select (j::json->>'a')::float*2+1 from t group by (j::json->>'a')::float*2 order by 1
@@ -1366,3 +1366,11 @@ select regexp_replace('1.5x', '(\d+|\d+\.\d+)(.*)', '-')
 -- Windows over JSON, the order of jsonb, empty matches and unions of integers
 select id, row_number() over (partition by j::jsonb ->> 'a' order by id) from t order by id
 select id, row_number() over (order by j::json ->> 'a', j::jsonb #>> '{b,1}', id) from t order by id
+select v from (values ('10'::jsonb), ('9'), ('100')) x(v) order by v -- refused
+select x from (values ('{"n": 10}'), ('{"n": 9}')) v(x) where x::jsonb -> 'n' > '9' -- refused
+select v -> 'n' n from (select ('{"n":' || i * i * i || '}')::jsonb v from t) x order by 1 -- refused
+to_jsonb(i) between '1' and '10' -- refused
+to_jsonb(n) = '2.5', to_jsonb(i) = '7.0'
+case when o then j::jsonb end = '{"b":[1,"x"],"a":1,"c":null}'
+select count(distinct v) from (values ('{"a":1,"b":2}'::jsonb), ('{"b":2, "a":1}')) x(v)
+select 1 from (values ('{"a":1,"b":2}'::jsonb)) x(v) where v = '{"b":2,"a":1}'

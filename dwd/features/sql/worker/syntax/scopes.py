@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from dwd.features.sql.guard.checked import Node
@@ -66,7 +66,7 @@ class Scopes:
         self.order: list[tuple[Node, Place]] = []
         """All nodes. Each comes after its operands, and after the sources that it reads."""
         self._united: dict[int, list[Node]] = {}
-        """For an item of the first query of a set operation, those at its position in the other queries."""
+        """For an item of the first query of a set operation or the first row of VALUES, those at its position below."""
         self._walk(tree, self._add(Scope()), Place())
 
     def of(self, node: Node) -> Scope:
@@ -77,7 +77,7 @@ class Scopes:
         return [node, *self._definitions(node)][-1]
 
     def united(self, node: Node) -> list[Node]:
-        """Returns the further expressions that set operations put into this column."""
+        """Returns the further expressions that set operations or VALUES put into this column."""
         return [other for one in self._definitions(node) for other in self._united.get(id(one), ())]
 
     def _definitions(self, node: Node) -> Iterator[Node]:
@@ -101,7 +101,8 @@ class Scopes:
                 return dict(source["function"])
             if query := named.get("query_node") or source.get("subquery", {}).get("node"):
                 inner = self.of(first_select(query))
-                for at, item in enumerate(inner.items):
+                rows: list[list[Node]] = first_select(query)["from_table"].get("values", []) if renamed else []
+                for at, item in enumerate(rows[0] if rows else inner.items):
                     if name == (renamed[at] if at < len(renamed) else fold(name_of(item))):
                         return item
                     if item["class"] == "STAR" and (found := self._column(inner, "", name)):
@@ -134,11 +135,13 @@ class Scopes:
                     below = Place(clause=field)
                 self._walk(child, self._add(inner) if inner else number, below)
         if kind == "SET_OPERATION_NODE" and "NAME" not in node["setop_type"]:
-            self._unite(node["children"])
+            self._unite(first_select(one)["select_list"] for one in node["children"])
+        elif kind == "EXPRESSION_LIST":
+            self._unite(node["values"])
         self.order.append((node, place))
 
-    def _unite(self, queries: list[Node]) -> None:
-        for first, *others in zip(*(first_select(one)["select_list"] for one in queries), strict=False):
+    def _unite(self, rows: Iterable[list[Node]]) -> None:
+        for first, *others in zip(*rows, strict=False):
             for other in others:
                 self._united.setdefault(id(first), []).extend([other, *self._united.get(id(other), ())])
 
@@ -194,8 +197,11 @@ def tables_of(source: Node | None) -> list[Node]:
 
 
 def group_keys(query: Node) -> list[Node]:
-    """Returns the expressions of GROUP BY, and the columns that it gives by name or number."""
-    keys = query.get("group_expressions", [])
-    named = {literal_of(one, "INTEGER") or fold(name_of(one)) for one in keys}
+    return with_items(query, query.get("group_expressions", []))
+
+
+def with_items(query: Node, keys: list[Node]) -> list[Node]:
+    """Returns the keys of GROUP BY or ORDER BY, and the columns that they give by name or number."""
+    named = {literal_of(one, "INTEGER") or fold(".".join(one.get("column_names", ()))) for one in keys} - {""}
     items = enumerate(query.get("select_list", ()), 1)
     return [*keys, *(item for at, item in items if named & {str(at), fold(name_of(item))})]

@@ -53,6 +53,9 @@ ANSWERS = {
     """'{"a": [1.50]}'::json -> 'a' ->> 0""": "1.50",
     "(select x::text from (select 1 p, 'a' q) x)": "(1,a)",
     "(select sum(coalesce(length(s), 0)) / 4 from t)": "6",
+    "to_jsonb(i) = '7.0'": "t",
+    """case when o then j::jsonb end = '{"c":null,"b":[1,"x"],"a":1}'""": "t",
+    "(select count(distinct v) from (values ('[1,2]'::jsonb), ('[1,2]')) x(v))": "1",
 }
 OF_DUCKDB = [
     "show tables",
@@ -109,6 +112,8 @@ def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
         ("regexp_replace(s, k || '?(ab)?', '')", "computed pattern"),
         ("round(n / 3, 16)", "15 digits"),
         ("substring('abcd', '(a|ab)(c|bcd)')", "several lengths"),
+        ("to_jsonb(i) > '10'", "sorting jsonb"),
+        ("(select to_jsonb(i) v from t order by v limit 1)", "sorting jsonb"),
     ],
 )
 def test_query_fails_where_duckdb_would_give_another_answer(sql: Sql, text: str, words: str) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.worker.postgres.translation.context import Context
+from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
 from dwd.features.sql.worker.syntax.expressions import (
     call,
@@ -18,6 +20,7 @@ from dwd.features.sql.worker.syntax.expressions import (
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 _EQUAL = "COMPARE_EQUAL"
+_COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""
 
 
 def comparison(context: Context, node: Node) -> Node | None:
@@ -27,8 +30,9 @@ def comparison(context: Context, node: Node) -> Node | None:
         return _of_rows(context, node["type"], [arguments(one) for one in given])
     origins = [context.scopes.definition(one) for one in given]
     changed = {}
-    if any(one.get("postgres_kind") == "jsonb" for one in origins):
-        changed = {id(one): fill("json_normalize($1::JSON)", one) for one in given}
+    if any(map(context.is_jsonb, given)):
+        require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
+        changed = {id(one): fill(_COMPARABLE, one) for one in given}
     elif any("padded_to" in one for one in origins):
         changed = {id(one): call("rtrim", one, constant(" ")) for one in given if context.is_untyped(one)}
     elif node["class"] != "OPERATOR":
@@ -36,6 +40,12 @@ def comparison(context: Context, node: Node) -> Node | None:
         if fractions and any(context.kind(one) == "real" for one in given if one not in fractions):
             changed = {id(one): cast(one, "DOUBLE") for one in fractions}
     return mapped(node, lambda one: changed.get(id(one))) if changed else None
+
+
+def require_sortable(context: Context, keys: list[Node]) -> None:
+    """DuckDB would sort a `jsonb` by its text, and so 10 before 9."""
+    if any(map(context.is_jsonb, keys)):
+        raise unsupported("sorting jsonb, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
 
 
 def null_test(_: Context, node: Node) -> Node | None:

@@ -90,6 +90,11 @@ class Context(TypedTree):
             return all(self.kind(one) in {"date", ""} or self._is_int4(one) for one in given)
         return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
 
+    def is_jsonb(self, node: Node) -> bool:
+        """Looks only at what the rules have noted, so it binds nothing."""
+        origin = self.scopes.definition(node)
+        return origin.get("postgres_kind") == "jsonb" or any(map(self.is_jsonb, branches(origin)))
+
     def value(self, node: Node) -> Value:
         """Returns the value of a string literal or of a parameter."""
         return self.values[node["identifier"]] if "identifier" in node else literal_of(node, "STRING")

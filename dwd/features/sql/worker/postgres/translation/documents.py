@@ -45,10 +45,6 @@ def normalized(context: Context, node: Node) -> Node:
     return as_kind("jsonb", cast(_jsonb_text(node), "JSON"))
 
 
-def _is_binary(context: Context, node: Node) -> bool:
-    return context.scopes.definition(node).get("postgres_kind") == "jsonb"
-
-
 def _jsonb_text(document: Node) -> Node:
     number = without_exponent(fill('"#token"[8:-2]'))
     with_lengths = joined(fill(_WITH_LENGTHS, protected(document), number), constant(""))
@@ -57,7 +53,7 @@ def _jsonb_text(document: Node) -> Node:
 
 def _arrow(context: Context, document: Node, key: Node) -> Node:
     member = _member(context, "json_extract", document, key)
-    return as_kind("jsonb", member) if _is_binary(context, document) else member
+    return as_kind("jsonb", member) if context.is_jsonb(document) else member
 
 
 def _at_path(context: Context, document: Node, path: Node) -> Node:
@@ -67,7 +63,7 @@ def _at_path(context: Context, document: Node, path: Node) -> Node:
 
 
 def _at_pointer(context: Context, document: Node, pointer: Node, *, is_text: bool) -> Node:
-    if not _is_binary(context, document):
+    if not context.is_jsonb(document):
         return _extracted(context, "json_extract_string" if is_text else "json_extract", document, pointer)
     member = _extracted(context, "json_extract", document, pointer)
     return _unquoted(member) if is_text else as_kind("jsonb", member)
@@ -97,7 +93,7 @@ def _member(context: Context, function: str, document: Node, key: Node) -> Node:
 
 
 def _member_text(context: Context, document: Node, key: Node) -> Node:
-    if not _is_binary(context, document) or "*" in (context.text(key) or ""):
+    if not context.is_jsonb(document) or "*" in (context.text(key) or ""):
         return _member(context, "json_extract_string", document, key)
     return _unquoted(_member(context, "json_extract", document, key))
 

@@ -33,12 +33,21 @@ from dwd.features.sql.worker.postgres.translation.columns import (
     set_operation,
     table_function,
 )
-from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test
+from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
-from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
+from dwd.features.sql.worker.syntax.expressions import (
+    constant,
+    evaluating_once,
+    mapped,
+    operands,
+    overwrite,
+    printed,
+    unannotated,
+)
+from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 Position = Callable[[int], int]
@@ -86,6 +95,8 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
 def _translate(context: Context, node: Node) -> None:
     """Changes the node in place, because scopes refer to it."""
     new = None
+    if keys := sort_keys(node):
+        require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, keys))
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
         context.node = unannotated(node)
         alias = context.node.pop("alias", "")
@@ -93,9 +104,7 @@ def _translate(context: Context, node: Node) -> None:
             if "class" in new:
                 new = documents.normalized(context, evaluating_once(new, _values(context.node)))
                 new = new | {"origin": node.get("query_location")}
-            new = new | ({"alias": alias} if alias else {})
-            node.clear()
-            node.update(new)
+            overwrite(node, new | ({"alias": alias} if alias else {}))
     if node.get("class", "CAST") != "CAST" and (not new or node.get("is_operator")):
         coerce_operands(context, node)
 
