@@ -1374,3 +1374,4 @@ to_jsonb(n) = '2.5', to_jsonb(i) = '7.0'
 case when o then j::jsonb end = '{"b":[1,"x"],"a":1,"c":null}'
 select count(distinct v) from (values ('{"a":1,"b":2}'::jsonb), ('{"b":2, "a":1}')) x(v)
 select 1 from (values ('{"a":1,"b":2}'::jsonb)) x(v) where v = '{"b":2,"a":1}'
+select v / 2 from (select count(*) v from t union all select sum(i) from t) x order by 1

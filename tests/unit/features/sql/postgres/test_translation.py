@@ -56,6 +56,7 @@ ANSWERS = {
     "to_jsonb(i) = '7.0'": "t",
     """case when o then j::jsonb end = '{"c":null,"b":[1,"x"],"a":1}'""": "t",
     "(select count(distinct v) from (values ('[1,2]'::jsonb), ('[1,2]')) x(v))": "1",
+    "(select max(v / 2) from (select count(*) v from t union all select sum(i) from t))": "2",
 }
 OF_DUCKDB = [
     "show tables",

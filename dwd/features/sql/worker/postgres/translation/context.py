@@ -67,7 +67,8 @@ class Context(TypedTree):
                 origin = self.scopes.definition(node)
                 kind = origin.get("postgres_kind") or self._derived(origin, kind)
                 if united := self.scopes.united(node):
-                    kinds = {self.kind(one) for one in (origin, *united) if one["class"] != "STAR"}
+                    kinds = {"*" if one["class"] == "STAR" else self.kind(one) for one in (origin, *united)}
+                    kind = "int" if kinds - {""} == {"int"} else kind
                     kind = next((one for one in ("float", "real", "numeric", "decimal") if one in kinds), kind)
                 kind = "float" if name == "DOUBLE" and kind not in {"numeric", "float"} else kind
             node["postgres_kind"] = kind
