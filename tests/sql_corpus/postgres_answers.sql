@@ -1375,3 +1375,7 @@ case when o then j::jsonb end = '{"b":[1,"x"],"a":1,"c":null}'
 select count(distinct v) from (values ('{"a":1,"b":2}'::jsonb), ('{"b":2, "a":1}')) x(v)
 select 1 from (values ('{"a":1,"b":2}'::jsonb)) x(v) where v = '{"b":2,"a":1}'
 select v / 2 from (select count(*) v from t union all select sum(i) from t) x order by 1
+to_timestamp('2024-01-01 12:30', 'YYYY-MM-DD HH:MI')
+to_timestamp(b / 1000), to_timestamp(b / 1000.0), timestamp 'epoch' + b * interval '1 millisecond'
+i * interval '1 hour' * 10, interval '1 day' / nullif(i, 0), b * interval '1 second'
+1700000000123 * interval '1 millisecond' + timestamp 'epoch', i * interval '1 month 1 day'

@@ -57,6 +57,8 @@ ANSWERS = {
     """case when o then j::jsonb end = '{"c":null,"b":[1,"x"],"a":1}'""": "t",
     "(select count(distinct v) from (values ('[1,2]'::jsonb), ('[1,2]')) x(v))": "1",
     "(select max(v / 2) from (select count(*) v from t union all select sum(i) from t))": "2",
+    "to_timestamp('2024-01-01 12:30', 'YYYY-MM-DD HH:MI')": "2024-01-01 00:30:00+00",
+    "timestamp 'epoch' + b * interval '1 millisecond'": "1970-02-27 20:53:20.001",
 }
 OF_DUCKDB = [
     "show tables",

@@ -90,6 +90,7 @@ def _finite(context: Context, *given: Node) -> Node:
 
 RULES: Rules = {
     "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
+    "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / %(_, _)": _operator,
     "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),

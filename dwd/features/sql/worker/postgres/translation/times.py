@@ -106,6 +106,8 @@ def _parsed(context: Context, value: Node, form: Node) -> Node:
     codes = text and _FIELD.sub(_code, text)
     if codes and ("%Y" not in codes or re.search("%[GVu]", codes)):
         raise unsupported("reading a date without YYYY, or with ISO weeks,", "use strptime()")
+    if codes and "%I" in codes and "%p" not in codes:  # PostgreSQL reads the hour 12 as midnight
+        value, codes = fill("$1 || ' AM'", value), f"{codes} %p"
     target = "DATE" if function_name(context.node) == "to_date" else "TIMESTAMPTZ"
     return cast(call("strptime", value, context.string(codes, form)), target)
 
