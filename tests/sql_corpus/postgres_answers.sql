@@ -1379,3 +1379,9 @@ to_timestamp('2024-01-01 12:30', 'YYYY-MM-DD HH:MI')
 to_timestamp(b / 1000), to_timestamp(b / 1000.0), timestamp 'epoch' + b * interval '1 millisecond'
 i * interval '1 hour' * 10, interval '1 day' / nullif(i, 0), b * interval '1 second'
 1700000000123 * interval '1 millisecond' + timestamp 'epoch', i * interval '1 month 1 day'
+regexp_replace('abc', 'x*', '-', 'g'), regexp_replace('abc', 'b*', '-', 'g'), regexp_replace('a b', '\s*', '_', 'g') -- refused
+regexp_replace(s, '.*', 'x', 'g'), regexp_count(s, 'n*') -- refused
+regexp_split_to_array('a1b22', '\d*'), regexp_split_to_array(',a,', ',') -- refused
+regexp_substr('1.5x', '(\d+|\d+\.\d+)(.*)')
+regexp_replace(s, '\s*', '', 'g'), regexp_replace(s, '^(.*)$', '<\1>', 'g'), regexp_replace(s, '^', '>', 'g'), regexp_split_to_array(s, '')
+regexp_replace(s, $1, $2, 'g'), regexp_replace(s, k, '-', 'g') -- with ["n+", "-"]

@@ -59,6 +59,7 @@ ANSWERS = {
     "(select max(v / 2) from (select count(*) v from t union all select sum(i) from t))": "2",
     "to_timestamp('2024-01-01 12:30', 'YYYY-MM-DD HH:MI')": "2024-01-01 00:30:00+00",
     "timestamp 'epoch' + b * interval '1 millisecond'": "1970-02-27 20:53:20.001",
+    r"regexp_substr('1.5x', '(\d+|\d+\.\d+)(.*)')": "1.5x",
 }
 OF_DUCKDB = [
     "show tables",
@@ -115,6 +116,8 @@ def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
         ("regexp_replace(s, k || '?(ab)?', '')", "computed pattern"),
         ("round(n / 3, 16)", "15 digits"),
         ("substring('abcd', '(a|ab)(c|bcd)')", "several lengths"),
+        ("regexp_replace(s, '.*', 'x', 'g')", "empty string"),
+        ("regexp_split_to_array(s, 'n*')", "empty string"),
         ("to_jsonb(i) > '10'", "sorting jsonb"),
         ("(select to_jsonb(i) v from t order by v limit 1)", "sorting jsonb"),
     ],

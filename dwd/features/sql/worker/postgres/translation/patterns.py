@@ -36,6 +36,8 @@ _ONLY_SEQUENCE: LiteralString = r"""CASE
 _FEW_REPETITIONS: LiteralString = """CASE WHEN regexp_matches($1, $2, $3)
     THEN error('a group of a pattern repeats too often; repeat a class such as [a-z.], or end the pattern with $')
     ELSE $1 END"""
+_NO_EMPTY_MATCH: LiteralString = """CASE WHEN list_contains($2, '') AND list_max($2) <> ''
+    THEN error('a pattern matches both text and the empty string; write + in the place of *') ELSE $1 END"""
 _CHARACTER = re.compile(r"\[.*\]|\\[dsDSnrt\W]|[^$^]", re.DOTALL)
 _COUNTS = {"*": "0,", "+": "1,", "?": "0,1"}
 SEQUENCES_MAX = 100
@@ -142,6 +144,16 @@ def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
                 found = [call("regexp_extract_all", subject, one, constant(1), options) for one in variants]
                 checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *found), found[0])
     return subject if checked is subject else evaluating_once(checked, [subject]), pattern, flags
+
+
+def _everywhere(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:
+    """Checks operands that replace or split at each match. The engines differ on an empty match after another one."""
+    text, letters = context.text(pattern), (context.text(flags) or "").replace("g", "")
+    probe = "SELECT NOT regexp_matches('', ?::VARCHAR)"
+    if "l" in letters or (text and context.connection.execute(probe, [text]).fetchall()[0][0]):
+        return subject, pattern, flags
+    found = call("regexp_extract_all", subject, pattern, constant(0), context.string(letters, flags))
+    return evaluating_once(fill(_NO_EMPTY_MATCH, subject, found), [subject]), pattern, flags
 
 
 def _prefers_shortest(pattern: str) -> bool:
@@ -259,16 +271,19 @@ def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, 
         replacement = context.string(text, replacement)
     operands = _capturing if text is None or re.search(r"\\[1-9]", text) else _extracting
     subject, pattern, options = operands(context, subject, pattern, *filter(None, [flags]))
+    if text != "" and "g" in (context.text(options) or ""):
+        subject, pattern, options = _everywhere(context, subject, pattern, options)
     return call("regexp_replace", subject, pattern, replacement, options)
 
 
 def _substring(context: Context, subject: Node, pattern: Node) -> Node:
     group = _groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
-    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_capturing(context, subject, pattern), constant(group))
+    operands = (_capturing if group else _extracting)(context, subject, pattern)
+    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *operands, constant(group))
 
 
 def _split(context: Context, *given: Node) -> Node:
-    parts = call("regexp_split_to_array", *_extracting(context, *given))
+    parts = call("regexp_split_to_array", *_everywhere(context, *_extracting(context, *given)))
     return call("unnest", parts) if function_name(context.node).endswith("table") else parts
 
 
