@@ -82,8 +82,9 @@ class Conversion:
         if kind.id in INTEGERS:
             number = text.try_cast(DOUBLE)
             return choose(call("trunc", number) != number, None, value)
-        if kind.id == "timestamp":  # a plain cast drops the offset
-            value = choose(call("regexp_matches", text, ":.*[-+]"), text.try_cast(TIMESTAMP_TZ).try_cast(kind), value)
+        if kind.id == "timestamp":  # a plain cast drops an offset, and any word such as PM or EST
+            in_utc = call("timezone", "UTC", text.try_cast(TIMESTAMP_TZ))
+            value = choose(call("regexp_matches", text, r":.*([-+]| \w)"), in_utc, value)
         # A cast reads 01/02/24 as a day of the year 1.
         return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
 

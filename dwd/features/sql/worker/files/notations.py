@@ -130,8 +130,12 @@ class Notation:
         if self.type == "DATE":
             return text.like("____-__-__") & cast.isnotnull()
         if self.type in {"TIMESTAMP", "TIMESTAMPTZ"}:
-            short = (length <= len("2024-01-01 00:00:00.000000")) & text.like("____-%") & cast.isnotnull()
-            return short if self.type == "TIMESTAMPTZ" else short & ~call("contains", text, "+") & ~text.like("%:%-%")
+            # A cast reads 01-02-24 as the year 1. A cast to TIMESTAMP drops an offset, and any word such as PM or EST.
+            short = length.between(len("2024-01-01"), len("2024-01-01 00:00:00.000000")) & (
+                cast >= expression("1000-01-01")
+            )
+            has_more = call("contains", text, "+") | text.like("%:%-%") | text.like("%:% %")
+            return short if self.type == "TIMESTAMPTZ" else short & (~has_more | call("suffix", text, " UTC"))
         return None
 
 
