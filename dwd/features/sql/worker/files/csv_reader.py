@@ -32,6 +32,7 @@ from dwd.features.sql.worker.files.source import Source, differs_from_sample, un
 HEAD_BYTES_MAX = 4 * MIB
 REPEATED_HEADER_BYTES_MAX = 16 * KIB
 PRUNED_SAMPLE_FILES = 10
+DEFERRED_VALUES_MAX = 250_000
 BUFFER_LINES = 4
 """The size of DuckDB's buffers, in longest lines. The scans share it, because each keeps a buffer."""
 _EMPTY = Layout(dialect=Dialect(delimiter=",", quote='"', escape='"', comment=""), width=1, header=())
@@ -131,7 +132,7 @@ class _Group:
         inferred = self.columns.keys() - self.declared.keys() if any_type else set()
         # The position of a column is known only when all files are sampled.
         ordered = inferred if self._sorted_positions else filter(source.usage.orders, inferred)
-        self._ordered = {key: NumbersAsText((*numbers, *temporal)) for key in ordered}
+        self._ordered = {key: NumbersAsText((*numbers, *temporal), source.query.connection) for key in ordered}
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
         count = size = 0
@@ -147,7 +148,7 @@ class _Group:
                 texts = set(values) - nulls
                 self.columns[key].see(texts, self._source.query.connection)
                 if key in self._ordered:
-                    self._ordered[key].see(texts, self._source.query.connection)
+                    self._ordered[key].see(texts, DEFERRED_VALUES_MAX // width if self.columns[key].notations else 0)
             count, size = count + len(rows), size + len(block)
             if self._source.is_sampled(count, size):
                 break

@@ -84,16 +84,22 @@ class Candidates:
 class NumbersAsText:
     """Recognizes a column that stays text although it holds numbers or dates. It would sort 9 after 10."""
 
-    def __init__(self, notations: Iterable[Notation]) -> None:
-        self._others = Candidates((*notations, ANY_FRACTION, WITH_UNITS))
+    def __init__(self, notations: Iterable[Notation], connection: DuckDBPyConnection) -> None:
+        self._others, self._connection = Candidates((*notations, ANY_FRACTION, WITH_UNITS)), connection
         self._missing: set[str] = set()
+        self._deferred: set[str] = set()
 
-    def see(self, texts: set[str], connection: DuckDBPyConnection) -> None:
+    def see(self, texts: set[str], deferred_max: int = 0) -> None:
+        """Leaves up to `deferred_max` values for `refuse` to examine. A column that gets a type spares that work."""
         self._missing |= texts & MISSING
-        self._others.see(texts - MISSING, connection)
+        self._deferred |= texts - MISSING
+        if len(self._deferred) > deferred_max:
+            self._others.see(self._deferred, self._connection)
+            self._deferred.clear()
 
     def refuse(self, path: str, name: str, nulls: Iterable[str]) -> None:
         """Raises sql.invalid_file if the column is of that kind."""
+        self.see(set())
         best = None if self._others.empty else self._others.best()
         if best and self._missing:
             listed = ", ".join(f"'{one}'" for one in (*nulls, *sorted(self._missing)))
