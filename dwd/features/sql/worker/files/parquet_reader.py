@@ -6,10 +6,11 @@ from the footer that DuckDB needs anyway.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from functools import lru_cache, partial
 
 import duckdb
 import pyarrow as pa
@@ -21,13 +22,15 @@ from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call, choose, expression, refusal
-from dwd.features.sql.worker.files.source import Source, differs_from_sample
+from dwd.features.sql.worker.files.source import SCANS_MAX, Source, differs_from_sample
 from dwd.features.sql.worker.files.system import url_of
 
 TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
 FOOTER_BYTES_MAX = 128 * MIB
 FOOTER_THREADS = 4
 _TRAILER_BYTES = 8
+_END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
+"""In Thrift's compact form, num_rows and row_groups follow the schema. Without them, like files have one footer."""
 _APART_HINT = "read the files of each type with a read() of their own, cast the column, and use UNION ALL BY NAME"
 
 _Schema = tuple[tuple[str, str], ...]
@@ -59,10 +62,8 @@ def bind_parquet(source: Source) -> None:
 
 
 def _schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
-    shared: dict[_Schema, _Schema] = {}
     with ThreadPoolExecutor(FOOTER_THREADS) as threads:
-        found = threads.map(partial(_schema, source), files)
-        return {file: shared.setdefault(schema, schema) for file, schema in zip(files, found, strict=True)}
+        return dict(zip(files, threads.map(partial(_schema, source), files), strict=True))
 
 
 def _schema(source: Source, file: File) -> _Schema:
@@ -72,22 +73,28 @@ def _schema(source: Source, file: File) -> _Schema:
     length = int.from_bytes(tail[-_TRAILER_BYTES:-4], "little") + _TRAILER_BYTES
     if guess < length <= min(file.size, FOOTER_BYTES_MAX):
         tail = source.query.files.read_range(file, file.size - length, length)
+    footer = tail[-length:-_TRAILER_BYTES]
+    if end := _END_OF_SCHEMA.search(footer):
+        footer = footer[: end.start()] + _NO_ROWS
     try:
-        schema = pq.read_metadata(pa.BufferReader(tail)).schema.to_arrow_schema()
-        return tuple((field.name.lower(), _type_name(field.type)) for field in schema)
+        return _parsed(footer + len(footer).to_bytes(4, "little") + tail[-4:])
     except (pa.ArrowException, OSError, ValueError):
         raise Failure.INVALID_FILE.error(f"{file.path} has no valid Parquet footer") from None
 
 
+@lru_cache(maxsize=SCANS_MAX)
+def _parsed(tail: bytes) -> _Schema:
+    schema = pq.read_metadata(pa.BufferReader(tail)).schema.to_arrow_schema()
+    return tuple((field.name.lower(), _type_name(field.type)) for field in schema)
+
+
 def _type_name(kind: pa.DataType) -> str:
-    """Leaves out what only tells how the writer held the values in memory."""
-    if isinstance(kind, pa.DictionaryType):
-        return _type_name(kind.value_type)
-    if isinstance(kind, pa.ListType | pa.LargeListType):
+    """Leaves out the names that writers give the elements of lists."""
+    if isinstance(kind, pa.ListType):
         return f"{_type_name(kind.value_type)}[]"
     if isinstance(kind, pa.StructType):
         return str([(field.name, _type_name(field.type)) for field in kind])
-    return str(kind).removeprefix("large_").removesuffix("_view")
+    return str(kind)
 
 
 def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:

@@ -5,11 +5,14 @@ from __future__ import annotations
 import datetime as dt
 import json
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.features.sql.worker.files import parquet_reader
 from dwd.features.sql.worker.files.json_fractions import with_long_fractions_quoted
 from dwd.features.sql.worker.files.source import SEPARATE_COLUMNS_MAX
 from tests.fakes.lying_files import parquet
@@ -46,6 +49,14 @@ def test_files_outside_the_sample_are_spared_or_checked(form: str) -> None:
         (0.5, None, 50),
         (1, 2, 51),
     ]
+
+
+def test_parquet_footers_with_one_schema_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    files = InProcess({f"b/{rows}.pq": parquet(pa.table({"once": range(rows)})) for rows in (1, 200, 70_000)})
+    monkeypatch.setattr(parquet_reader, "FOOTER_THREADS", 1)
+    monkeypatch.setattr(pq, "read_metadata", parse := Mock(wraps=pq.read_metadata))
+    assert files.run("SELECT count(once) FROM read('b/*')") == [(70_201,)]
+    assert parse.call_count == 1
 
 
 def test_parquet_may_differ_in_a_column_that_the_statement_cannot_see() -> None:
