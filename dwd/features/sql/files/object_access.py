@@ -54,13 +54,10 @@ class ObjectAccess:
 
         Hazard: it lists with the cluster's rights, and leaves no record. The keys must not reach a caller.
         """
-        found: list[str] = []
-        for prefix in prefixes:
-            if len(prefix.encode()) <= KEY_BYTES_MAX:
-                wanted = ListRequest(bucket=bucket, prefix=prefix, limit=1)
-                page = await self.objects.list(_CLUSTER, wanted, deadline=self._deadline())
-                found += [info.key for info in page.objects]
-        return found
+        possible = (one for one in prefixes if len(one.encode()) <= KEY_BYTES_MAX)
+        wanted = (ListRequest(bucket=bucket, prefix=one, limit=1) for one in possible)
+        lists = (self.objects.list(_CLUSTER, one, deadline=self._deadline()) for one in wanted)
+        return [info.key for page in await asyncio.gather(*lists) for info in page.objects]
 
     async def open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         """Returns the reader once the record of the access is as durable as the bucket demands."""
