@@ -16,6 +16,13 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 
 MESSAGE_CHARACTERS_MAX = 200
+PLAIN_SELECT = {
+    "type": "SELECT_NODE",
+    "cte_map": {},
+    "from_table": {"type": "EMPTY"},
+    "aggregate_handling": "STANDARD_HANDLING",
+}
+"""A SELECT that has nothing but its list of expressions, without that list."""
 _SERIALIZE = "SELECT json_serialize_sql(?::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)"
 
 
@@ -53,6 +60,17 @@ def children(node: Node) -> Iterator[tuple[str, Node]]:
             yield field, value
         elif isinstance(value, list):
             yield from ((field, child) for child in _flat(value))
+
+
+def function_name(node: Node) -> str:
+    """Returns the name of a plain call or of an operator. It is empty for anything else, such as `key.lower()`."""
+    if node.get("class") != "FUNCTION" or any("name" in argument for argument in node.get("arguments", ())):
+        return ""
+    return ".".join(node["qualified_name"]["path"]).lower()
+
+
+def arguments(call: Node) -> list[Node]:
+    return [argument["expression"] for argument in call.get("arguments", ())]
 
 
 def _flat(values: list[object]) -> Iterator[Node]:

@@ -7,9 +7,8 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import nodes, parse
+from dwd.features.sql.guard.tree import arguments, nodes, parse
 from dwd.features.sql.worker.syntax.scopes import is_plain_star, sort_keys
-from dwd.features.sql.worker.tables.constants import arguments
 
 _BY_MAGNITUDE = re.compile(r"sum|avg|mean|min|max|median|quantile\w*|greatest|least|round|abs|[-+*/]")
 _BY_SECOND_ARGUMENT = re.compile(r"arg_?(min|max)\w*|(min|max)_by")

@@ -15,13 +15,12 @@ from dwd.features.sql.core.statements import Dialect, Mode
 from dwd.features.sql.guard.checked import Checked, Node
 from dwd.features.sql.guard.edits import Edit, edited, origin
 from dwd.features.sql.guard.tokens import Kind, tokens
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.postgres.core.settings import infers_types
 from dwd.features.sql.postgres.core.types import BY_NAME, JSON, TEXT, PgType, type_of
 from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.syntax.expressions import cast, constant, mapped, operands
 from dwd.features.sql.worker.syntax.inference import TypedTree
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 _COMMON = tuple(BY_NAME[name] for name in ("text", "float8", "int8", "int4", "timestamptz", "interval", "_text"))
 _SAME_TYPE = frozenset({"+", "-", "*", "/", "//", "%", "greatest", "least", "nullif", "mod", "list_value"})

@@ -15,8 +15,7 @@ from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.edits import Edit
 from dwd.features.sql.guard.reads import READS_MAX
 from dwd.features.sql.guard.tokens import Kind, Token, tokens
-from dwd.features.sql.guard.tree import nodes
-from dwd.features.sql.worker.tables.constants import arguments, function_name
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
 
 _CONSTANT_FROM = {
     "round": 1,

@@ -15,8 +15,7 @@ from duckdb.sqltypes import DuckDBPyType
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import children, nodes, parse
-from dwd.features.sql.worker.tables.constants import PLAIN_SELECT, function_name
+from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, nodes, parse
 
 REPEATED_NODES_MAX = 40
 """A template repeats no larger operand, so that nested templates do not grow exponentially."""

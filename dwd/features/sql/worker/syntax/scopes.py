@@ -7,9 +7,8 @@ from dataclasses import dataclass
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.guard.tree import arguments, children, nodes
 from dwd.features.sql.worker.syntax.expressions import literal_of, select
-from dwd.features.sql.worker.tables.constants import arguments
 
 _OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
 

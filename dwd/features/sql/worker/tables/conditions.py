@@ -22,7 +22,8 @@ from dwd.features.sql.core.scans import (
 )
 from dwd.features.sql.core.tables import TIME
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.worker.tables.constants import PLAIN_SELECT, Constants, arguments, function_name
+from dwd.features.sql.guard.tree import PLAIN_SELECT, arguments, function_name
+from dwd.features.sql.worker.tables.constants import Constants
 from dwd.meta.core.shard.ranges import LAST
 
 _EQUAL, _OTHER = "COMPARE_EQUAL", "COMPARE_NOTEQUAL"

@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
-from copy import deepcopy
 
 import duckdb
 
 from dwd.features.sql.core.tables import TEXT, TIME
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.worker.syntax.expressions import printed, select
 
 EVALUATIONS_MAX = 32
-PLAIN_SELECT = {
-    "type": "SELECT_NODE",
-    "cte_map": {},
-    "from_table": {"type": "EMPTY"},
-    "aggregate_handling": "STANDARD_HANDLING",
-}
-"""A SELECT that has nothing but its list of expressions, without that list."""
 _CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE", "CASE", "CONJUNCTION", "OPERATOR"})
 _FUNCTIONS = frozenset(
     {"+", "-", "*", "/", "//", "||", "concat", "lower", "upper", "trunc", "now", "today", "date_trunc", "time_bucket"}
@@ -87,33 +79,16 @@ class Constants:
         if new and all(map(self._is_fixed, nodes(node))):
             if not self._known:
                 self._connection.begin()  # the query runs in it too, and so has the same now()
-            expression, values = deepcopy(node), []
-            for parameter in (one for one in nodes(expression) if one.get("class") == "PARAMETER"):
-                values.append(self._values.get(parameter["identifier"]))
-                parameter["identifier"] = str(len(values))
-            written = json.dumps(
-                {"error": False, "statements": [{"node": {**PLAIN_SELECT, "select_list": [expression]}}]}
-            )
-            ((printed,),) = self._connection.execute("SELECT json_deserialize_sql(?::JSON)", [written]).fetchall()
+            names = (one["identifier"] for one in nodes(node) if "identifier" in one)
+            values = {name: self._values.get(name) for name in names}
             # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
-            self._known[id(node)] = self._connection.sql(printed, params=values)
+            self._known[id(node)] = self._connection.sql(printed(self._connection, select(node)), params=values)
         return self._known.get(id(node))
 
     def _is_fixed(self, node: Node) -> bool:
         if node.get("class") == "COLUMN_REF":
             return ".".join(node["column_names"]).lower() in self._clock_words
         return "class" not in node or node["class"] in _CLASSES or function_name(node) in _FUNCTIONS
-
-
-def function_name(node: Node) -> str:
-    """Returns the name of a plain call or of an operator. It is empty for anything else, such as `key.lower()`."""
-    if node.get("class") != "FUNCTION" or any("name" in argument for argument in node.get("arguments", ())):
-        return ""
-    return ".".join(node["qualified_name"]["path"]).lower()
-
-
-def arguments(call: Node) -> list[Node]:
-    return [argument["expression"] for argument in call.get("arguments", ())]
 
 
 def _aliases(node: Node) -> list[str]:

@@ -18,9 +18,9 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan, may_be_bucket
 from dwd.features.sql.core.tables import OBJECT_VERSIONS, OBJECTS, TEXT
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.guard.tree import PLAIN_SELECT, children, nodes
 from dwd.features.sql.worker.tables.conditions import Conditions, both, either
-from dwd.features.sql.worker.tables.constants import PLAIN_SELECT, Constants
+from dwd.features.sql.worker.tables.constants import Constants
 
 _SELECT = "SELECT_NODE"
 _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
-from dwd.features.sql.worker.tables.constants import function_name
 
 
 def _collected(context: Context, value: Node, *separator: Node) -> Node:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
-from dwd.features.sql.worker.tables.constants import function_name
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _OPERATORS = frozenset("+-*/")

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, typed
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 
 def quantified(context: Context, node: Node) -> None:

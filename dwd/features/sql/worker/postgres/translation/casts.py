@@ -7,11 +7,11 @@ from decimal import Decimal
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
-from dwd.features.sql.worker.tables.constants import function_name
 
 FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
 _INTEGERS = frozenset({"smallint", "integer", "bigint", "int", "int2", "int4", "int8"})

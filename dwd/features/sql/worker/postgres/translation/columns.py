@@ -6,13 +6,12 @@ from collections import Counter
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import Kind, fold, tokens
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
 from dwd.features.sql.worker.syntax.scopes import first_select, name_of, sort_keys
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 SET_FUNCTIONS = frozenset(
     {f"{kind}_array_elements{text}" for kind in ("json", "jsonb") for text in ("", "_text")}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
 from dwd.features.sql.worker.syntax.expressions import (
@@ -17,7 +18,6 @@ from dwd.features.sql.worker.syntax.expressions import (
     mapped,
     operands,
 )
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 _EQUAL = "COMPARE_EQUAL"
 _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""

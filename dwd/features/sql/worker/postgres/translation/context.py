@@ -12,12 +12,11 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
 from dwd.features.sql.worker.syntax.scopes import Place, group_keys
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
 """Rules by their signatures, such as "round trunc(int|decimal, _)". The first one that matches is applied.

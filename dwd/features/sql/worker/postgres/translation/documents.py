@@ -6,12 +6,12 @@ from functools import partial, reduce
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored, without_exponent
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, joined, output
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, evaluating_once, fill
-from dwd.features.sql.worker.tables.constants import function_name
 
 _EXTRACTING = ("~>", "->>", "~/>", "jsonb_extract", "jsonb_array", "jsonb_typeof")
 _ARRAY: LiteralString = "CASE WHEN json_type($1) <> 'ARRAY' THEN error('the JSON value is not an array') ELSE $1 END"

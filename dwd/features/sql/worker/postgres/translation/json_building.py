@@ -6,6 +6,7 @@ from typing import LiteralString
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.text_forms import (
     as_text,
@@ -16,7 +17,6 @@ from dwd.features.sql.worker.postgres.translation.text_forms import (
     joined,
 )
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
-from dwd.features.sql.worker.tables.constants import function_name
 
 _KEY: LiteralString = "coalesce(to_json($1)::VARCHAR, error('the key of a JSON object is NULL'))"
 _SORTED: LiteralString = """list_transform(list_sort(list_transform(map_entries(map_from_entries($1)),

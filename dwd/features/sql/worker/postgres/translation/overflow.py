@@ -6,10 +6,9 @@ from collections.abc import Iterator
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.syntax.expressions import call, connected, evaluating_once, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import group_keys
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 # The cast fails, and `worker.failures` takes the message from it.
 _CHECKED: LiteralString = "CASE WHEN $1 THEN '#range: a float is out of range'::FLOAT ELSE $2 END"

@@ -8,10 +8,9 @@ from itertools import accumulate, islice, product
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
 from dwd.features.sql.worker.syntax.expressions import call, constant, evaluating_once, fill
-from dwd.features.sql.worker.tables.constants import function_name
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
 _QUANTIFIER = re.compile(r"([*+?]|\{\d++,\d*+\})(\??)|\{\d++\}\??|" + _PIECE.pattern, re.DOTALL)

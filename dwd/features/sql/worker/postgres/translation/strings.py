@@ -8,12 +8,12 @@ from typing import LiteralString
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import as_text, joined, output
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of
-from dwd.features.sql.worker.tables.constants import function_name
 
 _SPECIFIER = re.compile(r"%%|%(?:([1-9]\d{0,3})\$)?(-?)(\d{0,4})([sIL])|%|[^%]+")
 _QUOTED: LiteralString = r"""if(contains($1, '\'), 'E''', '''') || regexp_replace($1, '[''\\]', '\0\0', 'g') || ''''"""

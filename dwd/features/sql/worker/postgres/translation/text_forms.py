@@ -9,10 +9,10 @@ from duckdb.sqltypes import DuckDBPyType
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 FREE_SCALE = 19
 """The scale of a `numeric` whose values each have their own. Its trailing zeros are not written."""

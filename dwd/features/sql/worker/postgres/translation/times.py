@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, unsupported
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
-from dwd.features.sql.worker.tables.constants import function_name
 
 _OFFSET = re.compile(r"(?:UTC|GMT)?([+-]?)(\d\d?)(?::(\d\d))?")
 _HOURS_EAST = {"WET": 0, "BST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "MSK": 3, "JST": 9, "HST": -10}

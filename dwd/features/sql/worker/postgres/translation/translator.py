@@ -14,7 +14,7 @@ import duckdb
 
 from dwd.base.errors import DwError
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.guard.tree import arguments, children, function_name, nodes
 from dwd.features.sql.worker.postgres.translation import (
     aggregates,
     arithmetic,
@@ -48,7 +48,6 @@ from dwd.features.sql.worker.syntax.expressions import (
     unannotated,
 )
 from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
-from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 Position = Callable[[int], int]
 _RULES: Rules = {
