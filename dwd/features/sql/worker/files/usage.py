@@ -27,7 +27,8 @@ class Usage:
     @cached_property
     def columns(self) -> frozenset[str] | None:
         """The columns that the statement names, or None if it can see columns without naming them."""
-        tables = {str(node.get(field, "")).lower() for node in self._nodes for field in _table_fields(node)}
+        sources = (node for node in self._nodes if node.get("type") == "BASE_TABLE")
+        tables = {node.get(field, "").lower() for node in sources for field in ("alias", "table_name")}
         for node in self._nodes:
             if (
                 node.get("class") in {"STAR", "POSITIONAL_REFERENCE"}
@@ -97,10 +98,6 @@ class Usage:
     @cached_property
     def _nodes(self) -> list[Node]:
         return list(nodes(parse(self._text, lambda _: 0)))
-
-
-def _table_fields(node: Node) -> tuple[str, ...]:
-    return ("alias", "table_name") if node.get("type") == "BASE_TABLE" else ()
 
 
 def _names(node: Node) -> list[str]:

@@ -20,7 +20,6 @@ INFORMATION_SCHEMA = "information"
 """It stands in for information_schema, in which DuckDB lets nobody create a view."""
 
 NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
-_TYPES = {"name": "VARCHAR"}
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
@@ -86,8 +85,8 @@ class Rewriter:
     def _cast(self, index: int) -> Iterator[Edit]:
         """A name that is cast to regclass becomes its oid, and an oid becomes its name."""
         cast, kind = self._at(index), self._at(self._unqualified(index + 1))
-        if kind.name in _TYPES:
-            yield Edit(kind.start, kind.end, _TYPES[kind.name])
+        if kind.name == "name":
+            yield Edit(kind.start, kind.end, "VARCHAR")
         elif kind.name in NAMES_OF_OIDS:
             is_name = self._at(index - 1).kind in {Kind.STRING, Kind.PARAMETER}
             function = f"{kind.name}_{'oid' if is_name else 'name'}"
