@@ -52,11 +52,6 @@ def unannotated(node: Node) -> Node:
     return {field: value for field, value in node.items() if field != "bound_type"}
 
 
-def overwrite(node: Node, new: Node) -> None:
-    node.clear()
-    node.update(new)
-
-
 def cast(child: Node, kind: str) -> Node:
     return {"class": "CAST", "type": "OPERATOR_CAST", "child": child, "type_expr": _type(kind), "bound_type": kind}
 

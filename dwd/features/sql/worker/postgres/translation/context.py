@@ -92,8 +92,7 @@ class Context(TypedTree):
 
     def is_jsonb(self, node: Node) -> bool:
         """Looks only at what the rules have noted, so it binds nothing."""
-        origin = self.scopes.definition(node)
-        return origin.get("postgres_kind") == "jsonb" or any(map(self.is_jsonb, branches(origin)))
+        return self.scopes.definition(node).get("postgres_kind") == "jsonb"
 
     def value(self, node: Node) -> Value:
         """Returns the value of a string literal or of a parameter."""

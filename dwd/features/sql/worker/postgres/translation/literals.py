@@ -13,7 +13,7 @@ from dwd.features.sql.postgres.core.parameters import BOOLEANS, elements_of
 from dwd.features.sql.worker.coercion import DIGITS_MAX, NUMBER
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.times import minutes_east
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, operands, overwrite
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, operands
 
 _MONTH_FIRST = re.compile(r"\s*(\d\d?)[-/. ](\d\d?)[-/. ](\d{4}|\d\d)\b")
 _ROUNDS_UP = re.compile(r":\d\d\.\d{6}[5-9]")
@@ -52,16 +52,22 @@ def coerce_operands(context: Context, node: Node) -> None:
         return
     for one, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
         if kind_of(target) in {"int", "decimal", "bytea", "array", "date", "timestamp", "timestamptz"}:
-            overwrite(one, typed(context, dict(one), target))
+            _give_type(context, one, target)
 
 
 def coerce_values(context: Context, table: Node) -> None:
     """Does the same for each column of VALUES."""
     for column in zip(*table["values"], strict=False):
         for one in filter(context.is_untyped, column) if any(map(context.is_jsonb, column)) else ():
-            overwrite(one, typed(context, dict(one), "JSONB"))
+            _give_type(context, one, "JSONB")
         if not all(map(context.is_untyped, column)):
             coerce_operands(context, call("list_value", *column))
+
+
+def _give_type(context: Context, node: Node, target: str) -> None:
+    new = typed(context, dict(node), target)
+    node.clear()
+    node.update(new)
 
 
 def typed(context: Context, node: Node, target: str) -> Node:

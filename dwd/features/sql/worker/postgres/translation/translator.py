@@ -34,19 +34,11 @@ from dwd.features.sql.worker.postgres.translation.columns import (
     table_function,
 )
 from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
-from dwd.features.sql.worker.syntax.expressions import (
-    constant,
-    evaluating_once,
-    mapped,
-    operands,
-    overwrite,
-    printed,
-    unannotated,
-)
+from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
 from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
 
 Position = Callable[[int], int]
@@ -96,6 +88,8 @@ def _translate(context: Context, node: Node) -> None:
     new = None
     if keys := sort_keys(node):
         require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, keys))
+    if "class" in node and any(map(context.is_jsonb, branches(node))):
+        node["postgres_kind"] = "jsonb"
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
         context.node = unannotated(node)
         alias = context.node.pop("alias", "")
@@ -103,7 +97,8 @@ def _translate(context: Context, node: Node) -> None:
             if "class" in new:
                 new = documents.normalized(context, evaluating_once(new, _values(context.node)))
                 new = new | {"origin": node.get("query_location")}
-            overwrite(node, new | ({"alias": alias} if alias else {}))
+            node.clear()
+            node.update(new | ({"alias": alias} if alias else {}))
     if node.get("class", "CAST") != "CAST" and (not new or node.get("is_operator")):
         coerce_operands(context, node)
 
