@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from functools import lru_cache
-from typing import Any, Protocol
+from typing import Protocol, cast
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -84,12 +84,12 @@ class Matcher:
         if len(self.value) > TEXT_LENGTH_MAX:
             raise _bad(f"the value for {self.label} is too long", f"give at most {TEXT_LENGTH_MAX} characters")
         if self.match in {Match.PATTERN, Match.NOT_PATTERN}:
-            _pattern(self.value)
+            _fullmatch(self.value)
 
     def holds(self, value: str) -> bool:
         if self.match in {Match.EQUAL, Match.NOT_EQUAL}:
             return (value == self.value) is (self.match is Match.EQUAL)
-        return (_pattern(self.value).fullmatch(value) is not None) is (self.match is Match.PATTERN)
+        return bool(_fullmatch(self.value)(value)) is (self.match is Match.PATTERN)
 
 
 @frozen
@@ -195,7 +195,9 @@ class MetricHistory(Protocol):
 
 
 @lru_cache(maxsize=256)
-def _pattern(text: str) -> Any:
+def _fullmatch(text: str) -> Callable[[str], object]:
+    if re.fullmatch(r"[\w|-]*", text, re.ASCII):  # the built-in alert rules have only such lists of words
+        return frozenset(text.split("|")).__contains__
     import re2  # noqa: PLC0415 - only a query with a pattern needs it
 
     options = re2.Options()
@@ -203,7 +205,7 @@ def _pattern(text: str) -> Any:
     if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may
         raise _bad(f"{text!r} names a class of Unicode", r"use a class like [a-z] or \w")
     try:
-        return re2.compile(text, options)
+        return cast("Callable[[str], object]", re2.compile(text, options).fullmatch)
     except re2.error:
         raise _bad(
             f"{text!r} is not a pattern, or too large a one", "write it in RE2's syntax, such as 5.. or get|put"
