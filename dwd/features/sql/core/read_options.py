@@ -75,7 +75,8 @@ _OF_TEXT = _OF_ALL | {
     "timestampformat": _TEXT,
 }
 OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
-    Format.PARQUET: _OF_ALL | {"binary_as_string": _FLAG, "file_row_number": _FLAG, "ignore_table_log": _FLAG},
+    Format.PARQUET: _OF_ALL
+    | dict.fromkeys(("binary_as_string", "file_row_number", "ignore_table_log", "round_decimals"), _FLAG),
     Format.JSON: _OF_TEXT | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
     Format.CSV: _OF_TEXT
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from duckdb import CoalesceOperator, Expression, LambdaExpression, col
-from duckdb.sqltypes import DOUBLE, TIMESTAMP_TZ, VARCHAR, DuckDBPyType
+from duckdb import CoalesceOperator, Expression, LambdaExpression, col, sqltype
+from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
 from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.features.sql.worker.files.notations import Notation
@@ -17,6 +17,7 @@ from dwd.features.sql.worker.syntax import inference
 
 INTEGERS = frozenset(map(str.lower, inference.INTEGERS))
 _NUMERIC = INTEGERS | {"float", "double", "decimal"}
+_WITH_ZONE = {f"timestamp{unit}": "TIMESTAMPTZ" for unit in ("", "_s", "_ms")} | {"timestamp_ns": "TIMESTAMPTZ_NS"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,8 +83,8 @@ class Conversion:
         if kind.id in INTEGERS:
             number = text.try_cast(DOUBLE)
             return choose(call("trunc", number) != number, None, value)
-        if kind.id == "timestamp":  # a plain cast drops an offset, and any word such as PM or EST
-            in_utc = call("timezone", "UTC", text.try_cast(TIMESTAMP_TZ))
+        if zoned := _WITH_ZONE.get(kind.id):  # a plain cast drops an offset, and any word such as PM or EST
+            in_utc = call("timezone", "UTC", text.try_cast(sqltype(zoned))).try_cast(kind)
             value = choose(call("regexp_matches", text, r":.*([-+]| \w)"), in_utc, value)
         # A cast reads 01/02/24 as a day of the year 1.
         return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value

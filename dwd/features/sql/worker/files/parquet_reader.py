@@ -6,8 +6,9 @@ from the footer that DuckDB needs anyway.
 
 from __future__ import annotations
 
+import base64
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import lru_cache, partial
@@ -31,6 +32,9 @@ FOOTER_THREADS = 4
 _TRAILER_BYTES = 8
 _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
 """In Thrift's compact form, num_rows and row_groups follow the schema. Without them, like files have one footer."""
+_ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
+"""Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
+_WIDE_DECIMAL = re.compile(r"decimal256\((?:39|[4-7]\d)")
 _APART_HINT = "read the files of each type with a read() of their own, cast the column, and use UNION ALL BY NAME"
 
 _Schema = tuple[tuple[str, str], ...]
@@ -40,7 +44,7 @@ _Schema = tuple[tuple[str, str], ...]
 def bind_parquet(source: Source) -> None:
     """Raises sql.invalid_file."""
     sample = source.sample(when_pruned=1)
-    schemas = _schemas(source, sample) if len(source.files) > 1 else {sample[0]: ()}
+    schemas = _schemas(source, sample)
     if len(set(schemas.values())) > 1:
         _bind_different(source, schemas | _schemas(source, [file for file in source.files if file not in schemas]))
         return
@@ -74,18 +78,33 @@ def _schema(source: Source, file: File) -> _Schema:
     if guess < length <= min(file.size, FOOTER_BYTES_MAX):
         tail = source.query.files.read_range(file, file.size - length, length)
     footer = tail[-length:-_TRAILER_BYTES]
+    arrow = _ARROW_SCHEMA.search(footer)
     if end := _END_OF_SCHEMA.search(footer):
         footer = footer[: end.start()] + _NO_ROWS
     try:
-        return _parsed(footer + len(footer).to_bytes(4, "little") + tail[-4:])
+        schema = _parsed(footer + len(footer).to_bytes(4, "little") + tail[-4:])
+        written = pa.ipc.read_schema(pa.py_buffer(base64.b64decode(arrow[1]))) if arrow else ()
     except (pa.ArrowException, OSError, ValueError):
+        if len(source.files) == 1:
+            return ()  # DuckDB may know a type that Arrow does not, and otherwise names the fault
         raise Failure.INVALID_FILE.error(f"{file.path} has no valid Parquet footer") from None
+    for name, kind in () if source.options.get("round_decimals") else schema:
+        if _WIDE_DECIMAL.search(kind) and source.usage.needs(name):
+            message = f"the column {name!r} of {file.path} has more than 38 digits"
+            raise Failure.INVALID_FILE.error(message, hint="round_decimals => true reads it as a DOUBLE")
+    durations = {one.name.lower(): _type_name(one.type) for one in written if "duration[" in str(one.type)}
+    return tuple((name, durations.get(name, kind)) for name, kind in schema)
 
 
 @lru_cache(maxsize=SCANS_MAX)
 def _parsed(tail: bytes) -> _Schema:
     schema = pq.read_metadata(pa.BufferReader(tail)).schema.to_arrow_schema()
-    return tuple((field.name.lower(), _type_name(field.type)) for field in schema)
+    counts = Counter(map(str.lower, schema.names))
+    # DuckDB tells names that differ only in case by their position, so that counts as part of their type.
+    return tuple(
+        (one.name.lower(), _type_name(one.type) + f" as {one.name} at {at}" * (counts[one.name.lower()] > 1))
+        for at, one in enumerate(schema)
+    )
 
 
 def _type_name(kind: pa.DataType) -> str:
@@ -99,10 +118,15 @@ def _type_name(kind: pa.DataType) -> str:
 
 def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
     """Makes one scan for each set of files in which no column has two types."""
-    kinds, groups = defaultdict(set), defaultdict(list)
-    for schema in set(schemas.values()):
+    kinds, groups = defaultdict[str, dict[str, File]](dict), defaultdict(list)
+    for schema, file in {schema: file for file, schema in schemas.items()}.items():
+        if len(dict(schema)) < len(schema):
+            message = f"{file.path} has columns whose names differ only in case, and other files have other columns"
+            raise Failure.INVALID_FILE.error(message, hint="read it with a read() of its own")
         for name, kind in schema:
-            kinds[name].add(kind)
+            kinds[name][kind] = file
+    for name, files_by_kind in kinds.items():
+        _require_comparable(source, name, files_by_kind)
     for file in source.files:
         groups[frozenset(one for one in schemas[file] if len(kinds[one[0]]) > 1)].append(file)
     scans = []
@@ -112,6 +136,14 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
         options["union_by_name"] = len({schemas[file] for file in files}) > 1
         scans.append(source.scan(number, "read_parquet", urls, options))
     _publish(source, scans)
+
+
+def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, File]) -> None:
+    """Refuses truth values and durations beside other types, because DuckDB would take them for plain numbers."""
+    found = [f"{kind} in {file.path}" for kind, file in files_by_kind.items() if kind != "null"]
+    is_special = any(kind == "bool" or "duration[" in kind for kind in files_by_kind)
+    if len(found) > 1 and is_special and source.usage.needs(name):
+        raise Failure.INVALID_FILE.error(f"the column {name!r} is {found[0]}, but {found[1]}", hint=_APART_HINT)
 
 
 def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:

@@ -44,7 +44,9 @@ def test_files_of_one_pattern_may_be_saved_in_any_way(sql: Sql) -> None:
     assert sorted(found) == sorted([*row, f"dwd://{key}"] for key in files for row in (("Köln €", 1234.5), ("Lyon", 7)))
 
 
-@pytest.mark.parametrize("option", ["sample_size => 10", "types => {'a': 'TIMESTAMP'}"])
+@pytest.mark.parametrize(
+    "option", ["sample_size => 10", *(f"types => {{'a': 'TIMESTAMP{unit}'}}" for unit in ("", "_S", "_MS", "_NS"))]
+)
 def test_a_word_after_a_timestamp_is_not_dropped(option: str) -> None:
     rows = "a,b\n" + f"2024-01-01 10:00:00,{'x' * 1000}\n" * 600
     files = InProcess({"b/t.csv": f"{rows}2024-01-01 11:00:00 PM,y\n".encode()})

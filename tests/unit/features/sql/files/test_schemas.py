@@ -190,3 +190,35 @@ def test_a_late_json_value_that_is_no_proper_object_is_refused(late: bytes) -> N
         (None,),
         (None,),
     ]
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        [pa.array([True]), pa.array([5])],
+        [pa.array([dt.timedelta(seconds=1)], pa.duration(unit)) for unit in ("s", "ms")],
+        [pa.array([dt.timedelta(seconds=1)]), pa.array([5])],
+    ],
+    ids=["truth and number", "two units", "duration and number"],
+)
+def test_parquet_column_is_refused_when_its_numbers_mean_different_things(columns: list[pa.Array]) -> None:
+    files = InProcess({f"b/{at}.parquet": parquet(pa.table({"a": one, "b": [1]})) for at, one in enumerate(columns)})
+    with pytest.raises(DwError, match=r"the column 'a' is .* in .*0\.parquet, but .* in .*1\.parquet"):
+        files.run("SELECT sum(a) FROM read('b/*')")
+    assert files.run("SELECT sum(b) FROM read('b/*')") == [(2,)]
+
+
+def test_parquet_names_that_differ_only_in_case_are_not_matched_by_position() -> None:
+    first, swapped = parquet(pa.table({"a": [1], "A": [10]})), parquet(pa.table({"A": [10], "a": [1]}))
+    assert InProcess({"b/0.parquet": first, "b/1.parquet": first}).run("SELECT sum(a) FROM read('b/*')") == [(2,)]
+    with pytest.raises(DwError, match="differ only in case"):
+        InProcess({"b/0.parquet": first, "b/1.parquet": swapped}).run("SELECT sum(a) FROM read('b/*')")
+
+
+def test_parquet_decimal_of_more_than_38_digits_is_rounded_only_on_request() -> None:
+    wide = pa.array([Decimal("0.5")], pa.decimal256(76, 38))
+    files = InProcess({"b/t.parquet": parquet(pa.table({"a": wide, "b": [1]}))})
+    with pytest.raises(DwError, match=r"'a' of .*t\.parquet has more than 38 digits"):
+        files.run("SELECT a FROM read('b/*')")
+    assert files.run("SELECT b FROM read('b/*')") == [(1,)]
+    assert files.run("SELECT a FROM read('b/*', round_decimals => true)") == [(0.5,)]
