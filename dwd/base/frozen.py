@@ -1,4 +1,4 @@
-"""Declares frozen dataclasses that are cheap to define (ADR 0070).
+"""Declares frozen dataclasses that are cheap to define (ADR 0070), or cheap to build.
 
 `dataclasses` compiles six methods for each class, and a daemon defines over a thousand classes that it mostly never
 uses. Here `dataclasses` makes each method when it is first needed.
@@ -81,6 +81,15 @@ class _DeferredMember:
         if hasattr(kind, "__post_init__"):
             body["__post_init__"] = kind.__post_init__
         return type(kind.__name__, (), body)
+
+
+@dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
+def fast_dataclass(kind: type[T]) -> type[T]:
+    """Makes a dataclass with slots that is built by keywords, and compared and hashed by its fields.
+
+    It is for values that every request creates. It is frozen only for the type checker, so it is built twice as fast.
+    """
+    return dataclass(slots=True, kw_only=True, unsafe_hash=True)(kind)
 
 
 def _refuse_change(_self: object, name: str, _value: object = None) -> None:

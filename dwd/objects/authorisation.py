@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow

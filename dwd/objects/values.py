@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from enum import Enum
 
-from dwd.base.fast_dataclass import fast_dataclass
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning

@@ -17,7 +17,7 @@ from dwd.api.s3.core.verification import ChunkSigning
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.net.http.http import Sender
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request

@@ -17,7 +17,7 @@ from dwd.api.s3.core.payload import PayloadPlan, plan_payload
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.clock import Clock
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.base.work import Work
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request

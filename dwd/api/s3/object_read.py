@@ -16,7 +16,7 @@ from dwd.api.s3.core.conditions import UNCONDITIONAL, ReadConditions, ReadResult
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3protocol.dates import http_date

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from urllib.parse import parse_qsl, unquote_plus
 
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.base.units import DAY_MS
 from dwd.objects.access.context import Context
 from dwd.objects.access.principals import Principal, user_arn

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.fast_dataclass import fast_dataclass
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 
 
 @fast_dataclass

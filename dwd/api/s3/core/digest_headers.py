@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.objects.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, KIND_OF_HEADER, decode_digest
 from dwd.objects.values import Checksum, ChecksumKind
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.base.validation.rules import UTF8
 from dwd.objects.s3protocol.encoding import decode
 

@@ -10,7 +10,7 @@ from enum import Enum
 
 from dwd.api.s3.core.digest_headers import BodyDigests, read_digests
 from dwd.base.errors import InvalidArgument
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.base.numbers import parse_number
 from dwd.base.units import GIB
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD

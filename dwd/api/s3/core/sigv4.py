@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.query_headers import PAYLOAD_HASH, query_headers
 from dwd.base.errors import InvalidArgument, Unauthenticated
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.base.numbers import parse_number
 from dwd.objects.s3protocol.dates import basic, parse_basic, parse_http_date
 from dwd.objects.s3protocol.encoding import decode, encode

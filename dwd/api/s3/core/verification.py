@@ -17,7 +17,7 @@ from dataclasses import field
 from dwd.api.s3.core.chunked import ChunkData, ChunkEnd, Event
 from dwd.api.s3.core.payload import Framing, PayloadPlan
 from dwd.base.errors import InvalidArgument, Unauthenticated
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 from dwd.objects.core.hashers import Hasher, new_hasher
 from dwd.objects.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, decode_digest, encode_digest
 from dwd.objects.s3protocol.signing import signature

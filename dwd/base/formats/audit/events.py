@@ -19,7 +19,7 @@ from operator import attrgetter
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt
-from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.frozen import fast_dataclass
 
 CRASH_ACTION = "audit:ActsMayBeLost"
 VERSION = 1

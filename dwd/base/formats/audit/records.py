@@ -14,8 +14,8 @@ import struct
 from dataclasses import field
 from hashlib import sha256
 
-from dwd.base.fast_dataclass import fast_dataclass
 from dwd.base.formats.audit.events import AuditEvent, decode_event
+from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import NodeId, Stamp
 
 VERSION = 1

@@ -2,27 +2,31 @@
 
 sqlglot refuses by kind. DuckDB's parser then says which tables, functions and parameters the text names. What runs is
 the caller's own text with a few edits; the guard prints no text from a tree (ADR 0127).
+
+Hazard: DuckDB turns Unicode's spaces into plain ones before it parses, except in strings. But that first pass knows
+no block comments and no escapes. After /* it's */ it takes code for strings and strings for code, and alters values.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 
 from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.core.statements import PARAMETERS_MAX, Mode, Statement, Value
 from dwd.features.sql.guard.checked import Checked, Node, Vocabulary
 from dwd.features.sql.guard.edits import Edit, edited, origin
 from dwd.features.sql.guard.kinds import TABLE_NAMES, one_query
 from dwd.features.sql.guard.names import SCHEMA, Names, Path
-from dwd.features.sql.guard.parameters import numbering, ordered, values_of
 from dwd.features.sql.guard.reads import READS_MAX, read_of, replacement, url_reads
-from dwd.features.sql.guard.spaces import plain_gaps
-from dwd.features.sql.guard.tokens import Token, fold
+from dwd.features.sql.guard.tokens import UNICODE_SPACES, Kind, Token, fold
 from dwd.features.sql.guard.tree import parse
 
 _PLAIN = Vocabulary()
+_SPACE = re.compile(f"[{UNICODE_SPACES}]")
 
 
 def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _PLAIN) -> Checked:
@@ -74,6 +78,64 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     return _confirmed(replace(checked, text=edited(statement.text, final), edits=final), vocabulary)
 
 
+def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
+    """Yields edits that leave only plain white space between tokens. Raises a DwError where that is not enough."""
+    if not _SPACE.search(text):
+        return
+    misled = False
+    for token in found:
+        if misled and _SPACE.search(token.text):
+            message = "this string or name holds a space of Unicode, which the engine would change here"
+            raise Failure.NOT_SUPPORTED.error(message, hint="send the string as a parameter", position=token.start + 1)
+        misled = misled or _misleads(token)
+    for before, after in pairwise(found):
+        gap = text[before.end : after.start]
+        if gap.strip(" \t\r\n"):
+            yield Edit(before.end, after.start, "\n" if "\n" in gap else " ")
+
+
+def numbering(found: Sequence[Token]) -> Iterator[Edit]:
+    """Yields edits that give each question mark its number, so that it keeps it when others are taken out."""
+    first, count = "", 0
+    for token in found:
+        if token.kind is not Kind.PARAMETER:
+            continue
+        style = "?" if token.text == "?" else "$1" if _is_number(token.text[1:]) else "$name"
+        first = first or style
+        if style != first:
+            message = f"the text mixes parameters like {first} and like {style}"
+            raise Failure.MIXED_PARAMETERS.error(message, position=token.start + 1)
+        if style == "?":
+            count += 1
+            yield Edit(token.start, token.end, f" ${count} ")
+
+
+def ordered(written: Iterable[str]) -> tuple[str, ...]:
+    """Returns each name once: numbers in their order, other names in the spelling and order that they first have."""
+    names: dict[str, str] = {}
+    for name in written:
+        names.setdefault(fold(name), name)
+    if len(names) > PARAMETERS_MAX:
+        hint = "send a list as one parameter: WHERE key IN $keys"
+        raise Failure.TOO_LONG.error(f"the text has more than {PARAMETERS_MAX} parameters", hint=hint)
+    return tuple(sorted(names, key=int) if all(map(_is_number, names)) else names.values())
+
+
+def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
+    """Returns the value of each name. Raises a DwError if one is missing or left over. Case does not count."""
+    spelling = {fold(name): name for name in names}
+    values: dict[str, Value] = {}
+    for given, value in statement.parameters.items():
+        name = spelling.get(fold(given))
+        if name is None or name in values:
+            raise Failure.SURPLUS_PARAMETER.error(f"the text has no parameter for the value named {given[:80]!r}")
+        values[name] = value
+    missing = [name for name in names if name not in values]
+    if missing and statement.mode is not Mode.DESCRIBE:
+        raise Failure.MISSING_PARAMETER.error(f"the parameter ${missing[0]:.80} has no value")
+    return {name: values.get(name) for name in names}
+
+
 def _spell_alike(uses: Sequence[Node]) -> tuple[str, ...]:
     """Returns the names of the parameters, and writes each into the tree in that one spelling."""
     names = ordered(use["identifier"] for use in sorted(uses, key=lambda use: use.get("query_location", 0)))
@@ -104,3 +166,13 @@ def _confirmed(checked: Checked, vocabulary: Vocabulary) -> Checked:
         raise Failure.NOT_SUPPORTED.error("the query names its tables in a way that is not supported", hint=hint)
     needed = {fold(use["identifier"]) for use in names.parameters}
     return replace(checked, values={name: value for name, value in checked.values.items() if fold(name) in needed})
+
+
+def _misleads(token: Token) -> bool:
+    if token.kind is Kind.STRING:
+        return token.text[0] in "eE" and "\\'" in token.text
+    return token.text[0] == "`" or (token.kind is Kind.WORD and "$" in token.text)
+
+
+def _is_number(name: str) -> bool:
+    return name.isascii() and name.isdigit() and len(name) < 20

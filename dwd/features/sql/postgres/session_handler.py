@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import zoneinfo
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import suppress
 from dataclasses import field
 from functools import cache
@@ -17,16 +17,15 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
-from dwd.features.sql.core.answers import Part
+from dwd.features.sql.core.answers import Part, Progress
 from dwd.features.sql.core.errors import Failure, stopping
-from dwd.features.sql.ports import Queries, Requester
+from dwd.features.sql.ports import Answer, Queries, Requester
 from dwd.features.sql.postgres.core.frontend import FUNCTION_CALL, MESSAGE_BYTES_MAX, QUERY, SYNC, TERMINATE, Frame
 from dwd.features.sql.postgres.core.portals import Run, Steps, Stop
 from dwd.features.sql.postgres.core.session import Session
 from dwd.features.sql.postgres.core.settings import PURPOSE
 from dwd.features.sql.postgres.link import Link
 from dwd.features.sql.postgres.ports import Accounts
-from dwd.features.sql.postgres.running_query import RunningQuery
 from dwd.features.sql.postgres.sign_in import SignedInClient
 
 RUNS_MAX = 4
@@ -35,6 +34,39 @@ STEPS_A_TURN = 32
 """A pipeline or a script of commands lets other work run after this many steps."""
 STEP_BYTES = 64
 """This many bytes of a message count as one more step, because it is parsed on the event loop."""
+
+
+class RunningQuery:
+    """A query that starts at the first call of `part`. Call `stop` in any case."""
+
+    def __init__(self, answer: Answer) -> None:
+        self._parts = _parts_of(answer)
+        self._waiting: asyncio.Timeout | None = None
+        self._cancelled = False
+
+    async def part(self) -> Part | DwError:
+        """Returns the next part, or the error that ended the query. The query's own deadline bounds the wait."""
+        try:
+            if not self._cancelled:
+                async with asyncio.timeout(None) as self._waiting:
+                    return await anext(self._parts)
+        except DwError as error:
+            return error
+        except TimeoutError:
+            if not self._cancelled:
+                raise
+        finally:
+            self._waiting = None
+        return Failure.CANCELLED.error("the query was cancelled at the client's request")
+
+    def cancel(self) -> None:
+        if not self._cancelled and self._waiting is not None:
+            self._waiting.reschedule(asyncio.get_running_loop().time())
+        self._cancelled = True
+
+    async def stop(self) -> None:
+        """Stops the query, and returns once it no longer counts against the concurrency limit."""
+        await self._parts.aclose()
 
 
 @cache
@@ -166,3 +198,10 @@ class SessionHandler:
             self._steps = 0
             async with self._context.turn:
                 await asyncio.sleep(0)
+
+
+async def _parts_of(answer: Answer) -> AsyncGenerator[Part, None]:
+    async with answer as parts:
+        async for part in parts:
+            if not isinstance(part, Progress):
+                yield part

@@ -2,16 +2,19 @@
 
 Each step takes hold or not, by the kernel and by the daemon's privileges. The worker tells the daemon which did.
 
-Source: namespaces(7), user_namespaces(7), capabilities(7), prctl(2), getrlimit(2), sched(7).
+Source: namespaces(7), user_namespaces(7), capabilities(7), prctl(2), getrlimit(2), sched(7), seccomp(2), clone(2).
 Hazard: most steps bind only the calling thread and those that it starts later. So they come before any thread does.
+Hazard: a seccomp filter cannot read the flags of clone3. On ENOSYS the C library falls back to clone.
 """
 
 from __future__ import annotations
 
 import ctypes
+import errno
 import math
 import os
 import resource
+import struct
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
@@ -19,7 +22,7 @@ from pathlib import Path
 from dwd.base.units import GIB
 from dwd.features.sql.core.frames import Protection
 from dwd.features.sql.core.statements import Limits
-from dwd.features.sql.worker import landlock, seccomp
+from dwd.features.sql.worker import landlock
 from dwd.runtime.libc import call
 from dwd.runtime.processes import die_with_parent
 
@@ -35,6 +38,16 @@ NOBODY = 65534
 _NEW_USERS, _NEW_NETWORK = 0x1000_0000, 0x4000_0000
 _SET_NO_NEW_PRIVILEGES = 38
 _CAPABILITIES_VERSION = 0x2008_0522
+_MACHINES: dict[tuple[str, int], tuple[int, int, tuple[int, ...]]] = {
+    ("x86_64", 8): (0xC000_003E, 56, (57, 58)),
+    ("aarch64", 8): (0xC000_00B7, 220, ()),
+}
+"""By processor and size of a pointer: the audit architecture, the number of clone, and those of fork and vfork."""
+_CLONE3, _CLONE_THREAD, _X32 = 435, 0x1_0000, 0x4000_0000
+_SET_SECCOMP, _MODE_FILTER = 22, 2
+_LOAD, _IF_EQUAL, _IF_SET, _RETURN = 0x20, 0x15, 0x45, 0x06
+_NUMBER, _ARCHITECTURE, _FIRST_ARGUMENT = 0, 4, 16
+_ALLOW, _FAIL = 0x7FFF_0000, 0x5_0000
 
 
 def leave_network() -> bool:
@@ -63,7 +76,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
         Protection.OWN_USER: _become_own_user,
         Protection.NO_NEW_PRIVILEGES: _drop_privileges,
         Protection.LANDLOCK: landlock.confine_to_working_directory,
-        Protection.NO_FORKS: seccomp.forbid_forks,
+        Protection.NO_FORKS: forbid_forks,
     }
     protections = {protection for protection, step in steps.items() if _holds(step)}
     die_with_parent()  # only now, because a change of user undoes it
@@ -77,6 +90,24 @@ def limit(limits: Limits) -> None:
     _lower(resource.RLIMIT_DATA, 2 * limits.memory_bytes + UNTOUCHED_BYTES)
     _lower(resource.RLIMIT_FSIZE, 2 * limits.temporary_bytes)
     _lower(resource.RLIMIT_CPU, math.ceil(limits.seconds + 1) * (os.cpu_count() or limits.threads))
+
+
+def forbid_forks() -> None:
+    """Needs no_new_privs to be set. Raises OSError."""
+    if (machine := _MACHINES.get((os.uname().machine, struct.calcsize("P")))) is None:
+        raise OSError(errno.ENOSYS, "the system calls of this processor are not known")
+    architecture, clone, forks = machine
+    refuse = (_RETURN, 0, 0, _FAIL | errno.EPERM)
+    # An instruction is an operation, how many to skip if it holds, how many if not, and an operand.
+    program = [(_LOAD, 0, 0, _ARCHITECTURE), (_IF_EQUAL, 1, 0, architecture), refuse]
+    program += [(_LOAD, 0, 0, _NUMBER), (_IF_SET, 0, 1, _X32), refuse]
+    for number in forks:
+        program += [(_IF_EQUAL, 0, 1, number), refuse]
+    program += [(_IF_EQUAL, 0, 1, _CLONE3), (_RETURN, 0, 0, _FAIL | errno.ENOSYS)]
+    program += [(_IF_EQUAL, 0, 3, clone), (_LOAD, 0, 0, _FIRST_ARGUMENT), (_IF_SET, 1, 0, _CLONE_THREAD), refuse]
+    program += [(_RETURN, 0, 0, _ALLOW)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in program))
+    call("prctl", _SET_SECCOMP, _MODE_FILTER, struct.pack("HP", len(program), ctypes.addressof(code)), 0, 0)
 
 
 def _holds(step: Callable[[], object]) -> bool:
