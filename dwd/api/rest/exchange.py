@@ -197,9 +197,9 @@ def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Ma
 
 
 def content_sha256(text: str | None) -> str:
-    """Reads `Content-Digest: sha-256=:BASE64:` (RFC 9530). The SHA-256 in hex that the body must have; empty where
-    nothing is said. Raises InvalidArgument rest.invalid_digest for a header without one: a digest that nobody checks
-    would be worse than none.
+    """Returns the SHA-256 in hex from `Content-Digest: sha-256=:BASE64:` (RFC 9530), or nothing without that header.
+
+    Raises InvalidArgument rest.invalid_digest for a header without a SHA-256, because nobody would check it.
     """
     if text is None:
         return ""

@@ -349,9 +349,6 @@ def _or_again(task: Task, entry: Entry) -> Entry:
 
 
 def is_fenced(context: RunbookContext, method: str) -> bool:
-    """Tells which late calls of a run's earlier runners are refused.
-
-    Returns whether the method changes things only by commands that carry the lease.
-    """
+    """Returns whether the method changes things only by commands that carry the lease, which refuses late calls."""
     voted = method.startswith(_VOTED_ON) and context.meta.view.federation() is not None
     return context.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -167,7 +167,7 @@ class Silence:
     Hazard: a peer may have carried out what was given up: a proposal's outcome is unknown, and its session keeps a
     second one from taking effect.
 
-    The groups that one peer is silent about. Times are seconds of one monotonic clock.
+    There is one for each peer. Times are seconds of one monotonic clock.
     """
 
     def __init__(self) -> None:

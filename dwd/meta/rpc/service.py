@@ -212,7 +212,7 @@ def _failed(name: str, error: BaseException) -> None:
 
 
 def check_proposal(group: GroupId, payload: bytes) -> None:
-    """Whether a proposal of another node may go into a group's log, judged while it can still be refused.
+    """Checks that another node's proposal may go into a group's log, while it can still be refused.
 
     What is in the log must be carried out by every replica, and what cannot be (bytes that are no command, a command of
     another kind of group, numbers no database holds) would end the group on all of them at once. What a command may

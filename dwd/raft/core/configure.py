@@ -172,12 +172,11 @@ def changed(
     leader: ReplicaId,
     caught_up: Callable[[ReplicaId], bool],
 ) -> Configuration:
-    """What one configuration change makes of a configuration. Pure; whether now is the time for it is not judged here.
+    """Returns `present` with `changes` applied. It does not judge whether now is the time for that.
+
+    Raises AlreadyExists, InvalidArgument, NotFound or SafetyRefused.
 
     Source: Ongaro's thesis 4.1, 4.2.1 (learners catch up first).
-
-    Apply `changes` to `present`. Raises the reason why they cannot be: AlreadyExists, InvalidArgument, NotFound,
-    SafetyRefused.
     """
     members = present.members
     for change in changes:

@@ -100,15 +100,13 @@ def resign(state: State) -> None:
 
 
 def hand_over(state: State) -> None:
-    """The highest-priority voter that is reachable and caught up leads: any other leader hands over to it.
+    """Begins a transfer, on the leader, if a voter of higher priority is reachable and caught up.
 
     Only time and comfort depend on it, never safety. A handover that comes to nothing is not tried again for a
     while, and one that has just begun to lead does not hand over at once, so a voter that can be reached but cannot
     lead costs little.
 
     Source: Ongaro's thesis 3.10.
-
-    Begin a transfer, on the leader, if a better voter is ready.
     """
     settled = state.configurations.index <= state.commit and not state.configuration.is_joint
     if state.transfer is not None or state.transfer_rest > 0 or not settled or state.commit < state.term_start:

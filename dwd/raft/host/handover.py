@@ -133,11 +133,9 @@ def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExce
 
 
 class JointWaits:
-    """Waiting for a joint configuration to be left: only then is a change of several voters complete.
+    """Waits for one replica to leave a joint configuration. Only then is a change of several voters complete.
 
     The leader leaves it by itself (thesis 4.3), whoever leads by then; every replica sees it when it applies the entry.
-
-    Of one replica.
     """
 
     def __init__(self) -> None:

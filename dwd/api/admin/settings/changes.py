@@ -132,9 +132,10 @@ async def apply_plan(
 
 
 def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Snapshot) -> Plan:
-    """Plans a new version that brings back an earlier one. Undoes what came after version `to`, or else the last
-    change. With a name it does so for that setting alone.  Raises NotFound settings.no_such_version,
-    settings.no_history; and what `judged` raises.
+    """Plans a version that undoes what came after version `to`, or else the last change.
+
+    With a name it does so for that setting alone. Raises NotFound settings.no_such_version or settings.no_history, and
+    whatever `check_edits` raises.
     """
     changes = [row for row in snapshot.changes if name in {"", split_key(row.key)[0]}]
     if to is None:

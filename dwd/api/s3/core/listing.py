@@ -1,4 +1,4 @@
-"""Listings of objects, v1 and v2: what was asked, and the document of a page.
+"""Parses the queries of listings of objects (v1 and v2) and of buckets, and writes their pages.
 
 Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is percent-encoded but for its slashes.
 Source: AWS ListBuckets. The regions of buckets are told to those who ask for a page, a prefix or a region.

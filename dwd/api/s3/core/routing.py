@@ -278,9 +278,10 @@ _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _variant
 
 
 def misspelt_subresource(head: RequestHead) -> str:
-    """Keeps `DELETE /b/k?taging` from deleting the object. Returns the first such parameter of a PUT or DELETE that
-    names no known sub-resource; empty for none.  For a bucket, any word without a value counts, because AWS keeps
-    adding settings of buckets.
+    """Returns the first parameter of a PUT or DELETE that looks like a sub-resource but names none, if there is one.
+
+    This keeps `DELETE /b/k?taging` from deleting the object. For a bucket, any word without a value counts, because AWS
+    keeps adding settings of buckets.
     """
     for name, value in head.query.items():
         if name == "versionId" or len(name) > NAME_CHARACTERS_MAX or name.startswith(("x-", "X-")):

@@ -121,7 +121,7 @@ class RootSigner:
     The audit group computes the root when the first record of a later hour arrives. This worker requests the root if
     none arrives, and signs it. An hour without records gets no root, so an idle cluster stays idle.
 
-    The worker "audit.roots". It runs on the leader of the audit group.
+    It runs as the worker "audit.roots" on the leader of the audit group.
     """
 
     name = "audit.roots"

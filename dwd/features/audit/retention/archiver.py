@@ -208,7 +208,7 @@ class Reconciler:
     Invariant: only a recovery or restart recorded in the control group starts a folder. Any other difference between
     the log and its segments is an error.
 
-    Compares the log with its archive. `recoveries` counts the cluster's recoveries and the log's restarts.
+    `recoveries` counts the cluster's recoveries and the log's restarts.
     """
 
     def __init__(

@@ -277,12 +277,9 @@ async def _put_config(target: Target, key: RepositoryKey, config: Config) -> boo
 
 
 class Index:
-    """Knows which packs hold a blob. It is only a cache of the packs' own tables, so writers need not agree on
-    anything.
+    """Maps blobs to their packs, in a scratch file. It only caches the packs' own tables, so writers need not agree.
 
     Hazard: it may name a pack that was pruned since. Whoever relies on a pack asks the target.
-
-    Maps blobs to their places, in a scratch file.
     """
 
     def __init__(self, target: Target, key: RepositoryKey, scratch: Path) -> None:

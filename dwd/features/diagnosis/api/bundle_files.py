@@ -99,7 +99,7 @@ _MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
 
 
 def stacks() -> str:
-    """Where the threads and tasks of this process stand. No value of any variable is shown.
+    """Returns the stacks of this process's threads and tasks. It shows no value of any variable.
 
     Lists each distinct stack once, innermost frame last, with how many stand there. Call it on the event loop.
     """

@@ -306,7 +306,7 @@ class Walker:
 
     It keeps nothing: where the group stands is in its ledger, so any runner goes on where another one died.
 
-    Its coroutine raises what asking and proposing raise, and what a migration earns.
+    It raises whatever asking, proposing or a migration raises.
     """
 
     def __init__(

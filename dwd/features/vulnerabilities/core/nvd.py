@@ -196,12 +196,10 @@ class _Versions(ExternalModel):
 
 
 class Affected(ExternalModel):
-    """Reads the versions that the authors of a CVE call affected. NVD passes them on even where it adds no CPE.
+    """The versions of a product that a CVE's authors call affected. NVD passes them on even without a CPE.
 
     Source: CVE Record Format 5, `affected[].versions` and `defaultStatus`.
     Hazard: most records list only what is affected and omit `defaultStatus`. Other versions then count as unaffected.
-
-    What a record says about one product, or about one package of a distribution.
     """
 
     vendor: str = ""

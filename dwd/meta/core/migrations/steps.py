@@ -108,7 +108,7 @@ def _failing(tx: Tx, migration: Migration) -> Iterator[None]:
 class Stepper:
     """Decides which command takes a group closer to a version. The job follows it, and so does a dry run on a copy.
 
-    One group's way to `target`, upwards or downwards. Only the size of the next batch is kept here.
+    It leads up or down to `target`, and keeps only the size of the next batch.
     """
 
     def __init__(self, known: Versions, target: int, *, batch_rows: int, by: str = "") -> None:

@@ -264,7 +264,7 @@ def _parts(reader: Reader, manifest: int) -> list[tuple[int, int, int]]:
 
 
 def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
-    """Listings of versions, by key and newest first. They cost O(page) like those of objects."""
+    """Lists versions by key, newest first. It costs O(page), like a listing of objects."""
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     page = _Page(page_limit(query.limit))
     after = query.after_key.encode()

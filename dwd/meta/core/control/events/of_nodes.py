@@ -130,7 +130,7 @@ def _device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[
 
 
 def announce(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
-    """The events that announcements about a node imply. Those of a maintenance are recorded by whoever keeps it.
+    """Yields the events that an announcement about a node implies. Whoever keeps a maintenance records its events.
 
     A failover is told when its notice comes and when it goes. A notice that takes another's place is no news.
     """

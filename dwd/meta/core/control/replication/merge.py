@@ -1,4 +1,4 @@
-"""Applies MergeAccount: merges the notes of two regions, and updates the rows to match.
+"""Applies MergeAccount and MergeBuckets: merges the notes of two regions, and updates the rows to match.
 
 Accounts may arrive in any order. A key is disabled until its user arrives. A bucket owner who has not arrived, or was
 deleted elsewhere, is a disabled user. Deleting a bucket involves its shards, so `dwd.regions.accounts` does that.
@@ -171,7 +171,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
     One bucket's account is closed with a note of the other's identity. Each region that has that bucket then
     switches to the other identity, and its shards offer all objects again. No object row changes.
 
-    Applies MergeBuckets, or raises one of its errors before the first write.
+    Raises the command's errors before the first write.
     """
     tx, name = control.tx, command.name
     ending, staying = (accounts.find(tx, AccountKind.BUCKET, name, one) for one in (command.identity, command.into))
