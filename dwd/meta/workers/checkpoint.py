@@ -61,6 +61,8 @@ class _Watch:
     """Of the last checkpoint."""
     open: bool = False
     """It is not judged yet."""
+    due: bool = False
+    """Proposing the next one has failed, and is to be repeated."""
 
 
 class CheckpointWorker:
@@ -148,15 +150,16 @@ class CheckpointWorker:
         if watch is None or watch.term != status.term:
             newest = status.state_hash.index if status.state_hash is not None else 0
             watch = self._watched[group] = _Watch(term=status.term, at=now, index=newest)
-        if not watch.open and self._due(watch, status, now):
+        if not watch.open and (watch.due or self._due(watch, status, now)):
+            watch.due = True
             receipt = await self._client.checkpoint(group, deadline=now + CALL_SECONDS)
             CHECKPOINTS.add(1, group=group)
-            watch.index, watch.at, watch.open = receipt.index, now, True
+            watch.index, watch.at, watch.open, watch.due = receipt.index, now, True, False
         if watch.open:
             reports = await self._ask_all(status, LogIndex(watch.index))
             verdict = compare_states(reports, watch.index)
             watch.open = not verdict.complete and now < watch.at + PATIENCE_SECONDS
-            if not (verdict.disputed and watch.open and any(one.is_behind for one in reports)):
+            if not (verdict.disputed and watch.open and any(one.votes and one.is_behind for one in reports)):
                 await self._carry_out(status, verdict)
 
     def _due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:

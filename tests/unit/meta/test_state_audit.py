@@ -10,7 +10,9 @@ from pathlib import Path
 from unittest.mock import AsyncMock, patch
 
 import apsw
+import pytest
 
+from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
 from dwd.meta.core.divergence import StateReport
 from dwd.meta.core.shard.commands import PutObject
@@ -236,3 +238,14 @@ async def test_alarm_moves_with_the_leadership(tmp_path: Path) -> None:
         await until(lambda: old.node.host.status(SHARD).leader_node == new.node.id)
         await settle(auditors)
         assert [bool(one.node.host.status(SHARD).alarm) for one in (old, new)] == [False, True]
+
+
+async def test_suspicion_is_kept_when_its_checkpoint_fails(tmp_path: Path) -> None:
+    async with audited(tmp_path, 3) as auditors:
+        leader = leader_of(auditors)
+        leader.audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
+        failing = AsyncMock(side_effect=Unavailable("test.busy", "busy"))
+        with patch.object(leader.node.client, "checkpoint", failing), pytest.raises(Unavailable):
+            await leader.checkpoint.work()
+        await settle(auditors)
+        assert leader.node.host.status(SHARD).state_hash is not None
