@@ -21,6 +21,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.access.token_scopes import Need
 from dwd.objects.ports import STEP_SECONDS, ObjectReader, Objects
 from dwd.objects.values import Caller, ListPage, ListRequest
+from dwd.runtime.concurrency import map_concurrent
 
 LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
 _CLUSTER = Caller(user="", access_key="", admin=True)
@@ -56,8 +57,8 @@ class ObjectAccess:
         """
         possible = (one for one in prefixes if len(one.encode()) <= KEY_BYTES_MAX)
         wanted = (ListRequest(bucket=bucket, prefix=one, limit=1) for one in possible)
-        lists = (self.objects.list(_CLUSTER, one, deadline=self._deadline()) for one in wanted)
-        return [info.key for page in await asyncio.gather(*lists) for info in page.objects]
+        pages = await map_concurrent(wanted, lambda one: self.objects.list(_CLUSTER, one, deadline=self._deadline()))
+        return [info.key for page in pages for info in page.objects]
 
     async def open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         """Returns the reader once the record of the access is as durable as the bucket demands."""

@@ -11,6 +11,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import lru_cache, partial
 
 import duckdb
@@ -83,7 +84,6 @@ def _schema(source: Source, file: File) -> _Schema:
         footer = footer[: end.start()] + _NO_ROWS
     try:
         schema = _parsed(footer + len(footer).to_bytes(4, "little") + tail[-4:])
-        written = pa.ipc.read_schema(pa.py_buffer(base64.b64decode(arrow[1]))) if arrow else ()
     except (pa.ArrowException, OSError, ValueError):
         if len(source.files) == 1:
             return ()  # DuckDB may know a type that Arrow does not, and otherwise names the fault
@@ -92,8 +92,12 @@ def _schema(source: Source, file: File) -> _Schema:
         if _WIDE_DECIMAL.search(kind) and source.usage.needs(name):
             message = f"the column {name!r} of {file.path} has more than 38 digits"
             raise Failure.INVALID_FILE.error(message, hint="round_decimals => true reads it as a DOUBLE")
-    durations = {one.name.lower(): _type_name(one.type) for one in written if "duration[" in str(one.type)}
-    return tuple((name, durations.get(name, kind)) for name, kind in schema)
+    with suppress(pa.ArrowException, OSError, ValueError):  # DuckDB needs no such entry
+        if arrow:
+            written = pa.ipc.read_schema(pa.py_buffer(base64.b64decode(arrow[1] + b"==")))
+            units = (" ".join(["", *re.findall(r"duration\[\w+]", str(one.type))]) for one in written)
+            return tuple((name, kind + unit) for (name, kind), unit in zip(schema, units, strict=True))
+    return schema
 
 
 @lru_cache(maxsize=SCANS_MAX)

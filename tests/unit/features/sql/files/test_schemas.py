@@ -222,3 +222,15 @@ def test_parquet_decimal_of_more_than_38_digits_is_rounded_only_on_request() -> 
         files.run("SELECT a FROM read('b/*')")
     assert files.run("SELECT b FROM read('b/*')") == [(1,)]
     assert files.run("SELECT a FROM read('b/*', round_decimals => true)") == [(0.5,)]
+
+
+def test_parquet_durations_of_one_unit_are_read_whoever_wrote_them() -> None:
+    kinds = (lists(pa.duration("us")) for lists in (pa.list_, pa.large_list))
+    files = {f"b/{at}.parquet": parquet(pa.table({"a": pa.array([[7]], kind)})) for at, kind in enumerate(kinds)}
+    assert InProcess(files).run("SELECT sum(a[1]) FROM read('b/*')") == [(14,)]
+
+
+def test_parquet_is_read_when_the_entry_of_arrow_is_damaged() -> None:
+    data = parquet(pa.table({"a": [1]})).replace(b"/////", b"AAAA/")
+    assert b"AAAA/" in data
+    assert InProcess({"b/0.parquet": data, "b/1.parquet": data}).run("SELECT sum(a) FROM read('b/*')") == [(2,)]
