@@ -4,6 +4,7 @@
 uses. Here `dataclasses` makes each method when it is first needed.
 
 Hazard: a wrong declaration, such as a mutable default, is refused only then. A test tries every class.
+`InitVar`, `__hash__ = None` and `copy.replace` are not supported.
 """
 
 from __future__ import annotations

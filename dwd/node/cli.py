@@ -181,8 +181,8 @@ def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--st
         from dwd.runtime.pinned_package import pin_package
 
     settings, former = load_with_former_names(config, os.environ)
-    pin_package()
     if standby:
+        pin_package()  # while the daemon before this one still serves
         stand_by()
     sys.exit(run_daemon(settings, former=former))
 

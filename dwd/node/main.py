@@ -27,6 +27,7 @@ from dwd.node.ports import Ports
 from dwd.runtime.allocator import keeping_no_spare_memory
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import Notifier, notifier_from
+from dwd.runtime.pinned_package import pin_package
 from dwd.runtime.process_metrics import STARTS
 from dwd.runtime.threads import put_threads_behind, started_pool
 
@@ -49,6 +50,7 @@ def run_daemon(
 
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
+    pin_package()
     _say_descriptors(settings, prepare_process(settings))
     for name in former:
         _log.warning("a setting has a former name", setting=name.found, now=name.now, hint=name.fault.hint)

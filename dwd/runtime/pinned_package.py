@@ -25,7 +25,9 @@ _pinned: dict[str, tuple[int, bytes]] = {}
 
 
 def pin_package() -> None:
-    """Copies what is not imported yet, and has later imports use the copy. Unreadable files are left out."""
+    """Copies what is not imported yet, and has later imports use the copy. Only the first call counts."""
+    if _pinned:
+        return
     imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}
     for path in _walk(f"{_PARENT}/{_PACKAGE}"):
         if path not in imported:

@@ -8,7 +8,7 @@ from dwd.node.features import FEATURES
 from tests.integration.harness import until
 from tests.integration.install import Node
 
-MODULES_MAX = 290
+MODULES_MAX = 255
 """Of `dwd.features`. It leaves little room, so that a new import at the start is noticed."""
 OPTIONAL = re.compile(
     r"""

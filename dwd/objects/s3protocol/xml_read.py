@@ -18,6 +18,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from lxml import etree
+
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work
@@ -77,8 +79,6 @@ class Element:
 
 def parse_document(data: bytes, root: str = "") -> Work[Element]:
     """The root element, called `root` where one is wanted. Raises InvalidArgument s3.malformed_xml."""
-    from lxml import etree  # noqa: PLC0415 - most requests have no XML, and it takes 3 MiB
-
     tree: Any = _Tree(root)  # lxml's own type for it asks for methods that are optional
     parser = etree.XMLParser(
         target=tree,
