@@ -1,5 +1,7 @@
 """Every offline migration that was ever released, oldest first. An entry never changes, and never goes."""
 
+from __future__ import annotations
+
 from dwd.features.upgrade.offline.definitions import Catalogue, Renaming
 
 OFFLINE = Catalogue(

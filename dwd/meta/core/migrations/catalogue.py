@@ -1,5 +1,7 @@
 """All migrations of groups, in their order. docs/design/upgrades-migrations.md says how to add one."""
 
+from __future__ import annotations
+
 from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
 from dwd.meta.core.shard.outbox import schema as outbox
