@@ -161,7 +161,7 @@ class Footprint:
         self._sockets = until("one worker waits", lambda: len(self.workers()) == 1 and self._sockets_now())
 
     def templates(self) -> list[int]:
-        return [pid for pid in _children(self._daemon) if b"dwd.sql.worker" in _read(pid, "cmdline")]
+        return [pid for pid in _children(self._daemon) if b"dwd.features.sql.worker" in _read(pid, "cmdline")]
 
     def workers(self) -> list[int]:
         """Returns the processes of queries. One of them waits for the next query."""
