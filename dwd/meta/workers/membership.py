@@ -136,7 +136,7 @@ class MembershipWorker:
         if status.failed is not None or status.leader == 0 or status.leader != status.replica:
             return False
         topology = self._view.topology()
-        step = self._decide(status)
+        step = self._decide(status) if topology.nodes else None  # a new cluster has yet to record its first node
         if step is not None:
             return await self._take(status, step)
         if not any(self._refusals.lasts(node.node) for node in topology.nodes):
