@@ -69,6 +69,8 @@ class Lifecycle:
         self._open_machines = OpenMachines(context.options.machines_open_max)
         self._lane_of: dict[GroupId, Lane] = {}
         self._given_up: set[GroupId] = set()
+        self._unopened: dict[GroupId, RecoveredLog] = {}
+        """Groups that are founded in the log, but failed to open. Their state must not be discarded and made again."""
 
     async def recover(self) -> None:
         """Open every group the log knows. A broken one is kept aside, the others run."""
@@ -94,12 +96,15 @@ class Lifecycle:
         async with self._turn(group):
             if group in self._engine.replicas or group in self._engine.broken:
                 return
-            await self._lanes.run(partial(self._discard_machine, group))
-            first = await self._lanes.run(make)
-            hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
-            write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
-            await self._context.log.write([write])
-            await self._open(_reset_log(write))
+            if group not in self._unopened:
+                await self._lanes.run(partial(self._discard_machine, group))
+                first = await self._lanes.run(make)
+                hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
+                write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
+                await self._context.log.write([write])
+                self._unopened[group] = _reset_log(write)
+            await self._open(self._unopened[group])
+            del self._unopened[group]
             self._engine.replicas[group].core.hurry()
 
     async def create(self, group: GroupId, replica: ReplicaId, *, witness: bool = False) -> None:
@@ -283,6 +288,7 @@ class Lifecycle:
         """The log first: what a crash leaves of the machine is discarded when a replica is made again."""
         replica = self._engine.replicas.pop(group, None)
         self._engine.broken.pop(group, None)
+        self._unopened.pop(group, None)
         if replica is not None:
             self._engine.close_replica(replica, stopped(group))
             await replica.applier.closed()
