@@ -32,7 +32,8 @@ def pin_package() -> None:
     for path in _walk(f"{_PARENT}/{_PACKAGE}"):
         if path not in imported:
             with suppress(OSError), Path(path).open("rb") as file:
-                _pinned[path] = os.fstat(file.fileno()).st_ctime_ns, zlib.compress(file.read(), level=1)
+                found = os.fstat(file.fileno())
+                _pinned[path] = found.st_ctime_ns, zlib.compress(file.read(found.st_size), level=1)
     sys.meta_path.insert(0, _Finder())
 
 
