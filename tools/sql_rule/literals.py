@@ -21,7 +21,7 @@ TRUSTED = frozenset(
 """What these functions return may stand in SQL, whatever they are given."""
 FOREIGN = {
     "dwd.features.sql.worker.executor": {"compiled.text"},  # the caller's own statement, which the guard has checked
-    "dwd.features.sql.worker.tables.constants": {"printed"},  # an expression of that statement, as DuckDB prints it
+    "dwd.features.sql.worker.tables.constants": {"part"},  # an expression of that statement, as DuckDB prints it
     "dwd.features.sql.worker.syntax.inference": {"probe"},  # the same, checked again by the guard and only bound
     "dwd.features.sql.postgres.core.splitter": {
         "table",

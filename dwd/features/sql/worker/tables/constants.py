@@ -81,8 +81,9 @@ class Constants:
                 self._connection.begin()  # the query runs in it too, and so has the same now()
             names = (one["identifier"] for one in nodes(node) if "identifier" in one)
             values = {name: self._values.get(name) for name in names}
+            part = printed(self._connection, select(node))
             # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
-            self._known[id(node)] = self._connection.sql(printed(self._connection, select(node)), params=values)
+            self._known[id(node)] = self._connection.sql(part, params=values)
         return self._known.get(id(node))
 
     def _is_fixed(self, node: Node) -> bool:
