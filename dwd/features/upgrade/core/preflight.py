@@ -308,7 +308,7 @@ def installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResu
 
 def configuration(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
     if faults := list(_faults(sites)):
-        return failed(Check.CONFIGURATION, faults, f"mend it there; `dwd check-config` of {target} tells more")
+        return failed(Check.CONFIGURATION, faults, f"fix it there; `dwd check-config` of {target} tells more")
     if unasked := [one.node for one in sites if one.fitness is None]:
         return passed(Check.CONFIGURATION, f"not checked: {target} could not be asked on {first_few(unasked)}")
     return passed(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")

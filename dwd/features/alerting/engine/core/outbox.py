@@ -245,7 +245,7 @@ def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
 def about(
     alerts: Sequence[Alert], rule: Rule, action: Action, *, key: str, cluster: str, unix_ms: int, by: str = ""
 ) -> Notification:
-    """The title and the command are those of the first alert. The courier fills in the id of each delivery."""
+    """The title and the command are those of the first alert. The dispatcher fills in the id of each delivery."""
     first, more = alerts[0], len(alerts) - 1
     labels = first.all_labels()
     for name, value in first.labels:
