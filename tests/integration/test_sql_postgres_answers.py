@@ -17,7 +17,16 @@ import pytest
 from tests.integration.clients import client_at
 from tests.integration.harness import ANY_MACHINE_SQL, COMMAND_SECONDS, Cluster
 from tests.integration.test_sql_postgres import login
-from tests.sql_corpus.postgres_answers import TABLE, Answer, Case, Verdict, cases, table_as_parquet, verdict
+from tests.sql_corpus.postgres_answers import (
+    TABLE,
+    Answer,
+    Case,
+    Verdict,
+    cases,
+    quotient_cases,
+    table_as_parquet,
+    verdict,
+)
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 USER = "postgres" if os.geteuid() == 0 else None
@@ -65,13 +74,27 @@ def ask(connection: psycopg.Connection, case: Case) -> Answer | str:
     return Answer([one.name for one in columns], [one.type_code for one in columns], rows)
 
 
-def test_port_gives_the_answer_of_postgresql_or_an_error(make_cluster: Callable[..., Cluster]) -> None:
+@pytest.fixture
+def cluster(make_cluster: Callable[..., Cluster]) -> Cluster:
     cluster = make_cluster(1, options=("--sql",))
     cluster.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
     s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
     s3.create_bucket(Bucket="lake")
     s3.put_object(Bucket="lake", Key="t.parquet", Body=table_as_parquet())
     cluster.dwctl("sql", "table", "create", "t", "lake/t.parquet").good()
+    return cluster
+
+
+def test_quotient_at_a_tie_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster) -> None:
+    with real_postgres() as postgres, psycopg.connect(**login(cluster), autocommit=True) as port:
+        verdicts = {case.text: verdict(ask(postgres, case), ask(port, case)) for case in quotient_cases(600)}
+    counts = Counter(verdicts.values())
+    print(f"\n{counts}")  # noqa: T201 - the count is the result of the campaign
+    assert [text for text, found in verdicts.items() if found is Verdict.DIFFERENT] == []
+    assert counts[Verdict.REFUSED] < counts.total() / 5
+
+
+def test_port_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster) -> None:
     counts, unexpected = Counter[Verdict](), []
     with real_postgres() as postgres, psycopg.connect(**login(cluster), autocommit=True) as port:
         for case in cases():

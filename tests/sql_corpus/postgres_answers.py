@@ -5,15 +5,18 @@ from __future__ import annotations
 import json
 import math
 import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import StrEnum
+from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import duckdb
 
 from dwd.features.sql.postgres.core.types import BY_NAME, BY_OID, TEXT
+from tests.fakes.virtual_time import SeededRng
 
 TABLE = r"""
 CREATE TABLE t (
@@ -65,6 +68,30 @@ def cases() -> list[Case]:
             if not text.startswith(("select ", "with ", "values ")):
                 text = f"select {text} from t order by t.id"
             found.append(Case(text, json.loads(values or "[]"), line.endswith(" -- refused")))
+    return found
+
+
+def quotient_cases(count: int) -> list[Case]:
+    """Returns formulas with quotients. Each is compared with, and rounded at, the value that it has on paper."""
+    chance, found = SeededRng(1), []
+
+    def choose(options: Sequence[str]) -> str:
+        return options[chance.below(len(options))]
+
+    def formula(depth: int) -> tuple[str, Fraction]:
+        if not depth:
+            number = choose(("1.0", "2.0", "3.0", "7.0", "12.0", "0.1", "0.29", "1.005", "19.99", "100.0"))
+            return number, Fraction(number)
+        (left, a), (right, b) = formula(depth - 1), formula(chance.below(depth))
+        sign = choose("+-**//" if b else "+-*")
+        return f"({left} {sign} {right})", {"+": a + b, "-": a - b, "*": a * b, "/": b and a / b}[sign]
+
+    while len(found) < count:
+        text, value = formula(2 + chance.below(2))
+        if "/" in text and (scale := next((n for n in range(7) if (value * 10**n).denominator == 1), None)) is not None:
+            exact = f"{Decimal(value.numerator) / value.denominator:f}"
+            uses = (f"X = {exact}", f"X < {exact}", f"trunc(X, {scale})", f"round(X, {max(scale - 1, 0)})", "floor(X)")
+            found.append(Case(f"select {choose(uses).replace('X', text)}", [], refused=False))
     return found
 
 

@@ -1385,3 +1385,47 @@ regexp_split_to_array('a1b22', '\d*'), regexp_split_to_array(',a,', ',') -- refu
 regexp_substr('1.5x', '(\d+|\d+\.\d+)(.*)')
 regexp_replace(s, '\s*', '', 'g'), regexp_replace(s, '^(.*)$', '<\1>', 'g'), regexp_replace(s, '^', '>', 'g'), regexp_split_to_array(s, '')
 regexp_replace(s, $1, $2, 'g'), regexp_replace(s, k, '-', 'g') -- with ["n+", "-"]
+
+-- Quotients at a tie
+n / 100 * 100 = n
+29 / 100.0 * 100 >= 29, floor(29 / 100.0 * 100), 29 / 100.0 * 100 between 1 and 29, 29 / 100.0 * 100 in (1, 29)
+round((1.0005 / 1 - 1) * 100, 1)
+i / 3.0 * 3 = i -- refused
+floor(i / 3.0 * 3) -- refused
+round(i / 3.0 * 3, 2), i / 3.0 * 3 > 1, (i / 3.0 * 3)::int
+i / 3.0 * 2 = i * 2 / 3.0 -- refused
+(i / 3.0 * 3)::numeric = i -- refused
+i / 3.0 * 3 in (select i from t) -- refused
+i / 3.0 * 3 - i -- refused
+i / 3.0 - i / 3.0
+power(1.1, 2) = 1.21, floor(log(10, 1000.0)), round(power(1.05, 2), 3)
+(n / 0.5) % 2, mod(floor(n / 4), 2), extract(epoch from ts) % 60
+(n / 4) % 0.1 -- refused
+round(n / 4, $1) -- with [2]
+round(n * 1000 / 4, -2)
+n / 4 * 100 > $1 -- with [62.5]
+n / 4 * 100 >= '62.5'
+extract(epoch from ts) - extract(epoch from ts - interval '0.123456 s') = 0.123456
+extract(epoch from d)::text, extract(epoch from ts - d)::text, floor(extract(epoch from tz) * 1000)
+rank() over (partition by n / 2 * 3 > 1 order by n / 4 * 100, power(n, 2))
+floor(n / 4) * 2.5 || ''
+select sum(v / 10) = 100, round(sum(v / 200), 0), avg(v / 10) = 0.1 from (select 1.0 v from generate_series(1, 1000)) x
+select sum(v / 3) = 1 from (select 1.0 v from generate_series(1, 3)) x -- refused
+select n / 4 * 100 p, count(*), sum(n / 4) filter (where o), sum(distinct n / 4) from t group by n / 4 * 100 having n / 4 * 100 >= 0 order by 1
+with x as (select id, i / 3.0 * 100 p from t) select id from x where p = (select max(p) from x)
+select x.id, y.id from t x left join t y on x.n / 4 * 4 = y.n order by 1
+sum(n / (select sum(n / 2) from t)) over (order by id), avg(n / 4) over (order by id rows 1 preceding)
+
+-- Skipped groups, and JSON that PostgreSQL does not convert
+regexp_match('ab', '^(?:(a)|b){2}$') -- refused
+regexp_match('aba', '^(a(b)?)+$') -- refused
+regexp_match('ab', '^(?:(a)|b)?(b)$'), regexp_match('a1a2', '^(?:a(\d))+$'), regexp_match('ab', '^(a|b)+$')
+('[-0, -0.0, -0.5, "-0]", ' || id || ']')::jsonb::text, (left('-0', id + 1))::jsonb::text
+(j::jsonb -> 'a')::float8
+(j::jsonb -> 'c')::int
+to_jsonb(k)::numeric
+to_jsonb(i)::boolean
+to_jsonb(n)::numeric, to_jsonb(n)::int, to_jsonb(n)::float8, to_jsonb(o)::boolean, to_jsonb(n)::numeric(9, 1)
+select id from t order by j::json -> 'a'
+select id from t order by j::json
+1::float(10), 1::float(25)

@@ -54,6 +54,8 @@ def test_bound_text_grows_linearly(query: Callable[[int], str]) -> None:
         "((X)::json ->> 'a')",
         "(X)::jsonb::text",
         "floor((X)::int / 2.0)",
+        "((X)::int / 2.0 * 3 > 1)",
+        "(select sum((X)::int / 2.0 * 3))",
     ],
 )
 def test_nested_rules_grow_linearly(form: str) -> None:

@@ -6,6 +6,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.numerics import aggregated
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
 
@@ -60,6 +61,7 @@ RULES: Rules = {
     "quantile_cont(_)": _percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _sum_of_floats,
+    "sum avg(numeric)": aggregated,
     "lag lead(_, _, _)": _with_default,
     "mode()": _mode,
     "every(_)": lambda context, value: call("bool_and", value, like=context.node),

@@ -7,12 +7,15 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.casts import significant
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
+from dwd.features.sql.worker.postgres.translation.numerics import computed, decided, is_whole
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
+_EXACT = frozenset({"int", "decimal", "numeric"})
+"""PostgreSQL computes with these in decimal digits."""
 _OPERATORS = frozenset("+-*/")
 _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
@@ -30,12 +33,17 @@ def _widened(context: Context, given: list[Node]) -> list[Node]:
 def _operator(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     left, right = _widened(context, [_beside(context, left, right), _beside(context, right, left)])
+    if name != "/":
+        left, right = _exact_beside(context, left, right), _exact_beside(context, right, left)
     kinds = {context.kind(left), context.kind(right)}
     widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
-    if name == "/" and kinds <= {"int", ""}:
+    if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and max(scales) > 9)):
+        if name == "/" or not all(is_whole(context, one) for one in (left, right)):
+            return _of_numerics(context, left, right)
+    elif name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "/" and kinds <= {"int", "decimal"} and 0 < max(scales) <= 9:
         # A quotient of whole numbers is rounded only once, so 0.3 / 0.1 is 3.
@@ -49,6 +57,21 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
         left, right = (cast(one, f"DECIMAL(19,{scale})") if width else one for one, width, scale in each)
     may_overflow = name in _OPERATORS and kinds <= _NUMBERS and not kinds.isdisjoint({"float", "real"})
     return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
+
+
+def _exact_beside(context: Context, node: Node, other: Node) -> Node:
+    """A rounded quotient becomes a decimal beside a decimal fraction, so that the result has PostgreSQL's scale."""
+    is_rounded = context.kind(node) == "numeric" and is_whole(context, node)
+    return cast(node, "DECIMAL(19,0)") if is_rounded and digits_of(context.type_of(other))[1] else node
+
+
+def _of_numerics(context: Context, left: Node, right: Node) -> Node:
+    name = function_name(context.node)
+    if name in {"%", "mod"}:
+        if not is_whole(context, right):
+            raise unsupported("a remainder of a numeric quotient by a fraction", "round both, as in round(x, 6)")
+        name, left = "%", decided(context, left, 0, to_nearest=False)
+    return computed(context, name, left, right)
 
 
 def _beside(context: Context, node: Node, other: Node) -> Node:
@@ -65,6 +88,8 @@ def _beside(context: Context, node: Node, other: Node) -> Node:
 
 
 def _to_whole(context: Context, value: Node) -> Node:
+    to_nearest = function_name(context.node) == "round"
+    value = decided(context, value, 0, to_nearest=to_nearest)
     if function_name(value) == "/":  # its last digits are right, unless it is too large
         sql: LiteralString = "CASE WHEN abs($1) >= 9e15 THEN $2::DOUBLE ELSE $1 END"
         whole = call(function_name(context.node), fill(sql, value, significant(context, value)))
@@ -74,24 +99,30 @@ def _to_whole(context: Context, value: Node) -> Node:
 
 def _to_digits(context: Context, value: Node, digits: Node) -> Node:
     name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
-    if not 0 <= scale < FREE_SCALE:
-        return as_kind("numeric" if context.kind(value) == "numeric" else "decimal", context.node)
     if context.kind(value) == "numeric":
-        value = cast(significant(context, value, scale), "DECIMAL(38,18)")
+        known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
+        known = max(-FREE_SCALE, min(known, FREE_SCALE))
+        value = decided(context, value, known, to_nearest=name == "round")
+        value = cast(significant(context, value, max(known, 0)), "DECIMAL(38,18)")
+    if not 0 <= scale < FREE_SCALE:
+        return as_kind("decimal", call(name, value, digits))
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
 
 
 def _finite(context: Context, *given: Node) -> Node:
     result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
     check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
-    sql = f"CASE WHEN {check} THEN error('a power is out of range or not a real number') ELSE {result} END"
-    return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2]))
+    sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
+    kind = context.kind(context.node)
+    value = computed(context, "pow", *given) if given[1:] and kind == "numeric" else fill(result, *given)
+    return as_kind(kind, fill(sql, *(*given, constant(0))[:2], value))
 
 
 RULES: Rules = {
     "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
     "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
-    "+ - * / %(_, _)": _operator,
+    "+ - * / % mod(_, _)": _operator,
+    "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *given: computed(context, "log", *given),
     "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
     "round trunc floor ceil ceiling(numeric)": _to_whole,

@@ -8,12 +8,19 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, typed
+from dwd.features.sql.worker.postgres.translation.numerics import distinct_from_short, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
 
 
-def quantified(context: Context, node: Node) -> None:
+def subquery(context: Context, node: Node) -> Node | None:
+    _quantified(context, node)
+    is_inexact = "child" in node and may_be_inexact(context, node["child"])
+    return node | {"child": distinct_from_short(node["child"])} if is_inexact else None
+
+
+def _quantified(context: Context, node: Node) -> None:
     """Translates `x = ANY(array)` and its kin, which the parser writes as a subquery over unnest."""
     unnest = node["subquery"]["node"].get("select_list", [{}])[0]
     if "child" not in node or function_name(unnest) != "unnest" or "query_location" in unnest:

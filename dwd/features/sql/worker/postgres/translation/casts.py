@@ -8,8 +8,9 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
+from dwd.features.sql.worker.postgres.translation.numerics import decided
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
 
@@ -34,13 +35,29 @@ _SIGNIFICANT: LiteralString = """CASE
     WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END"""
 _IN_RANGE: LiteralString = """CASE WHEN abs($2) IN (0, 'inf'::FLOAT) AND regexp_matches($1::VARCHAR, '^[^eE]*[1-9]')
     THEN '#range: a float is out of range'::FLOAT ELSE $3 END"""
+_JSON_NUMBER: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^-\d].*',
+    '#data: this jsonb value is not a number; use ->> and cast the text')"""
+_JSON_BOOLEAN: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^tf].*',
+    '#data: this jsonb value is not a boolean; use ->> and cast the text')"""
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
 
 def translate_cast(context: Context, node: Node) -> Node | None:
     if node.get("try_cast"):
         return None
+    if context.is_jsonb(node["child"]) and (scalar := _of_jsonb(context, node)):
+        return scalar
     return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _by_spelling(context, node)
+
+
+def _of_jsonb(context: Context, node: Node) -> Node | None:
+    """Only a JSON number becomes a number, and only a JSON boolean a boolean. DuckDB would convert strings too."""
+    kind = kind_of(context.type_of(node))
+    if kind not in {"int", "decimal", "float", "real", "bool"}:
+        return None
+    text = fill(_JSON_BOOLEAN if kind == "bool" else _JSON_NUMBER, node["child"]) | {"bound_type": "VARCHAR"}
+    node = node | {"child": text}
+    return node if kind == "int" else _by_spelling(context, node) or node
 
 
 def _by_spelling(context: Context, node: Node) -> Node | None:
@@ -89,7 +106,8 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
     if name in _INTEGERS | _MOMENTS and context.kind(child) == "text":
         return node | {"child": fill(_WHOLE if name in _INTEGERS else _ISO, child)}
     if name in _INTEGERS and context.kind(child) == "numeric" and function_name(child) != "trunc":
-        return node | {"child": call("round", cast(significant(context, child), "DOUBLE"))}
+        digits = significant(context, decided(context, child, 0, to_nearest=True))
+        return node | {"child": call("round", cast(digits, "DOUBLE"))}
     return None
 
 
@@ -117,15 +135,17 @@ def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> 
 def _to_numeric(context: Context, node: Node) -> Node | None:
     child: Node = node["child"]
     kind = context.kind(child)
-    scale = digits_of(context.type_of(node))[1] if kind == "numeric" and node["type_expr"].get("children") else 0
-    digits = significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
+    digits = significant(context, child) if kind in {"float", "real"} else child
     if node["type_expr"].get("children"):
+        if kind == "numeric":
+            scale = digits_of(context.type_of(node))[1]
+            digits = significant(context, decided(context, child, scale, to_nearest=True), scale)
         return None if digits is child else node | {"child": digits}
     if isinstance(value := context.value(child), str | Decimal):
         return read(context, str(value), FREE_NUMERIC, child)
     if context.is_null(child):
         return None
-    if context.type_of(child).startswith("DECIMAL"):
+    if kind == "numeric" or context.type_of(child).startswith("DECIMAL"):
         return child
     if kind in {"int", "decimal", "bool"}:
         return cast(child, "DECIMAL(38,0)" if "HUGE" in context.type_of(child) else "DECIMAL(20,0)")

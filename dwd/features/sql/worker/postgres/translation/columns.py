@@ -109,6 +109,8 @@ class ColumnNames:
             return self._type_name(kind["children"][0])
         word = self._context.first_word(kind) or fold(kind["type_name"])
         words = self._context.spelling(kind).lower().replace("(", " ").split()
+        if word == "float" and (bits := "".join(filter(str.isdecimal, "".join(words))))[:3] and int(bits[:3]) <= 24:
+            return "float4"
         return "varchar" if "varying" in words else f"{word}tz" if "with" in words else _TYPES.get(word, word)
 
     def _folded(self, name: str) -> str:

@@ -1,4 +1,4 @@
-"""Translates comparisons of rows, `real`, `char(n)` and `jsonb`."""
+"""Translates comparisons of rows, `real`, `numeric`, `char(n)` and `jsonb`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
+from dwd.features.sql.worker.postgres.translation.numerics import compared, may_be_inexact
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
@@ -30,6 +31,8 @@ def comparison(context: Context, node: Node) -> Node | None:
         return _of_rows(context, node["type"], [arguments(one) for one in given])
     origins = [context.scopes.definition(one) for one in given]
     changed = {}
+    if any(may_be_inexact(context, one) for one in given):
+        return compared(context, node, given)
     if any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
         changed = {id(one): fill(_COMPARABLE, one) for one in given}
@@ -43,9 +46,14 @@ def comparison(context: Context, node: Node) -> Node | None:
 
 
 def require_sortable(context: Context, keys: list[Node]) -> None:
-    """DuckDB would sort a `jsonb` by its text, and so 10 before 9."""
-    if any(map(context.is_jsonb, keys)):
-        raise unsupported("sorting jsonb, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
+    """DuckDB would sort JSON by its text, and so 10 before 9."""
+    origins = map(context.scopes.definition, keys)
+    if any(one.get("postgres_kind") in {"json", "jsonb"} or _is_cast_to_json(one) for one in origins):
+        raise unsupported("sorting JSON, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
+
+
+def _is_cast_to_json(node: Node) -> bool:
+    return str(node.get("type_expr", {}).get("type_name", "")).lower() == "json"
 
 
 def null_test(_: Context, node: Node) -> Node | None:

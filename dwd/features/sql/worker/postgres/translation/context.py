@@ -31,6 +31,7 @@ _KEEPS_KIND = re.compile(
     r"|sqrt|ln|log|exp|pow(er)?"
 )
 _STATISTICS = re.compile(r"avg|variance|stddev|(var|stddev)_(pop|samp)")
+_MAKES_NUMERIC = re.compile(r"[/^]|sqrt|ln|log|exp|pow(er)?|date_part")
 _GIVES_INT4 = re.compile(r"(\w+_)?length|strlen|strpos|position|cardinality|generate_series|ntile")
 _GIVES_JSON = re.compile(r"~/?>|(to_)?jsonb\w*")
 _WORD = re.compile(rb"\w*")
@@ -47,6 +48,9 @@ class Context(TypedTree):
         """The node that is being translated."""
         self.place = Place()
         self.reads_catalogue = bool(checked.relations)
+        names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
+        self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
+        """Without this, no type needs to be bound to rule out the kind "numeric"."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
         self.is_grouped_by_json = any(
             _GIVES_JSON.fullmatch(key.get("type_expr", {}).get("type_name", "").lower() or function_name(key))

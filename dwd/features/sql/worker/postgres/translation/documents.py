@@ -27,6 +27,8 @@ _WITH_LENGTHS: LiteralString = r"""list_transform(regexp_extract_all($1, '"(?:[^
     ELSE "#token" END)"""
 _SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((?:[^"\\]|\\.)*")', '"\1', 'g')"""
 """Shorter keys come first in `jsonb`, so each string begins with its length while DuckDB sorts the keys."""
+_UNSIGNED_ZEROS: LiteralString = r"""
+    regexp_replace($1, '("(?:[^"\\]|\\.)*")|-(0(?:\.0+)?(?:[,\]}]|$))', '\1\2', 'g')"""
 _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{') THEN $1
     WHEN contains($2::VARCHAR, $1) THEN $1 WHEN json_type(json_extract($2, $3)) = 'VARCHAR' THEN $1
     WHEN contains($2::VARCHAR, {_SPACED}) THEN {_SPACED} WHEN $4 = 'json_extract' THEN $1
@@ -48,12 +50,12 @@ def normalized(context: Context, node: Node) -> Node:
 def _jsonb_text(document: Node) -> Node:
     number = without_exponent(fill('"#token"[8:-2]'))
     with_lengths = joined(fill(_WITH_LENGTHS, protected(document), number), constant(""))
-    return fill(_SPACED, restored(fill(_SORTED, with_lengths)))
+    return fill(_SPACED, fill(_UNSIGNED_ZEROS, restored(fill(_SORTED, with_lengths))))
 
 
 def _arrow(context: Context, document: Node, key: Node) -> Node:
     member = _member(context, "json_extract", document, key)
-    return as_kind("jsonb", member) if context.is_jsonb(document) else member
+    return as_kind("jsonb" if context.is_jsonb(document) else "json", member)
 
 
 def _at_path(context: Context, document: Node, path: Node) -> Node:

@@ -128,6 +128,7 @@ def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
     body = _MODES.sub("", text)
     if "(" not in _PIECE.findall(body) or "l" in letters:
         return subject, pattern, flags
+    _refuse_skipped_groups(body)
     pieces, starts = ["(?:" if one == "(" else one for one in _PIECE.findall(body)], []
     options, checked = context.string(letters, flags), subject
     for end, piece in enumerate(pieces):
@@ -143,6 +144,26 @@ def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
                 found = [call("regexp_extract_all", subject, one, constant(1), options) for one in variants]
                 checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *found), found[0])
     return subject if checked is subject else evaluating_once(checked, [subject]), pattern, flags
+
+
+def _refuse_skipped_groups(pattern: str) -> None:
+    """If the last repetition of a group skips an inner group, PostgreSQL gives NULL for it and RE2 an earlier match."""
+    groups: list[set[str]] = [set()]
+    closed = set[str]()
+    for found in _QUANTIFIER.finditer(pattern):
+        piece, inner, closed = found[0], closed, set()
+        if piece.startswith("("):
+            groups.append({"captures"} if piece == "(" else set())
+        elif piece == ")" and groups[1:]:
+            closed = groups.pop()
+            closed |= {"skips"} if {"chooses", "nests"} <= closed else set()
+            groups[-1] |= (closed & {"skips"}) | ({"nests"} if closed & {"captures", "nests"} else set())
+        elif piece == "|":
+            groups[-1].add("chooses")
+        elif "skips" in inner and piece[0] in "*+{":
+            raise unsupported("an optional group inside a repeated group", "write the inner one as (?:...)")
+        elif inner & {"captures", "nests"} and piece.startswith(("?", "*", "{0")):
+            groups[-1].add("skips")
 
 
 def _everywhere(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:

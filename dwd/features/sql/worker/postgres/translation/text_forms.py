@@ -11,6 +11,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
+from dwd.features.sql.worker.postgres.translation.numerics import is_whole
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
@@ -52,10 +53,8 @@ def output(context: Context, node: Node) -> Node:
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
         texts = {id(one): output(context, one) for one in branches(node)}
         return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
-    if kind == "numeric" and not _is_rounded(context, node):
-        if function_name(origin := context.scopes.definition(node)) != "date_part":
-            raise unsupported("the text of a numeric quotient, average or power", "round it first, as in round(x, 2)")
-        return call("printf", constant("%.0f" if context.kind(arguments(origin)[1]) == "date" else "%.6f"), node)
+    if kind == "numeric" and not is_whole(context, node):
+        raise unsupported("the text of a numeric quotient, average or power", "round it first, as in round(x, 2)")
     if is_whole_row(context, node):
         row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}
         return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, by_type(context, row))
@@ -76,14 +75,6 @@ def fields_of(context: Context, row: Node) -> dict[str, Node]:
         name if is_named else f"f{at}": call("struct_extract_at", row, constant(at)) | {"bound_type": str(kind)}
         for at, (name, kind) in enumerate(fields, 1)
     }
-
-
-def _is_rounded(context: Context, node: Node) -> bool:
-    origin = context.scopes.definition(node)
-    name = function_name(origin)
-    if given := arguments(origin) if name in {"+", "-", "*", "%", "abs", "min", "max", "sum"} else branches(origin):
-        return all(context.kind(one) != "numeric" or _is_rounded(context, one) for one in given)
-    return name in {"round", "trunc", "floor", "ceil", "ceiling"}
 
 
 def by_type(context: Context, node: Node) -> Node:

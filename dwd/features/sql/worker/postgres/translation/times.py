@@ -38,6 +38,10 @@ def _part(context: Context, field: Node, value: Node) -> Node | None:
         return fill("microsecond($1) * 0.000001" if is_extract else "microsecond($1) / 1e6", value)
     if re.fullmatch("ms|(m|milli)sec(ond)?s?", name):
         return fill("microsecond($1) * 0.001" if is_extract else "microsecond($1) / 1e3", value)
+    if name == "epoch" and is_extract:
+        kind = context.kind(value)
+        seconds = fill("epoch_us($1) * 0.000001", value) if kind.startswith("timestamp") else context.node
+        return cast(seconds, "DECIMAL(18,0)" if kind == "date" else "DECIMAL(18,6)")
     if name in {"epoch", "julian"}:
         return as_kind("numeric", context.node) if is_extract else None
     return as_kind("decimal" if is_extract else "float", context.node)

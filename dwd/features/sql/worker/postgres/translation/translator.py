@@ -168,7 +168,7 @@ _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     "CONSTANT": literal,
     "CAST": translate_cast,
     "OPERATOR_TRY": _try,
-    "SUBQUERY": arrays.quantified,
+    "SUBQUERY": arrays.subquery,
     "ARRAY_CONSTRUCTOR": arrays.constructor,
     "SELECT_NODE": expand_stars,
     "EXPRESSION_LIST": coerce_values,
