@@ -120,7 +120,7 @@ audit: $(SECURITY_READY) ## scan dependencies for vulnerabilities, into dist/aud
 		--ignore tools/analysis/ignored-advisories.toml --pip-audit $(SECURITY_VENV)/bin/pip-audit \
 		$(if $(DB),--db "$(DB)") $(if $(KEY),--public-key "$(KEY)") \
 		$(addprefix --out dist/audit/,scan.json scan.sarif scan.html sbom.cdx.json) \
-		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/scan-without-the-internet.md)"; exit $$code; }
+		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/vulnerabilities.md#scan-offline)"; exit $$code; }
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py

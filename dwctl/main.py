@@ -98,7 +98,7 @@ GROUPS = {
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
     "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
 }
-"""The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
+"""The module whose `app` is each group of verbs, and what the group is for."""
 VERBS = {
     "status": "dwctl.commands.cluster.verbs",
     "top": "dwctl.commands.features.diagnosis.top",
@@ -111,6 +111,17 @@ VERBS = {
     "completion": "dwctl.commands.completion",
 }
 """The verbs that have no noun. The module of each has a function of that name, and an EXAMPLE."""
+HEADINGS = {
+    "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
+    "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
+    "Data": ("profile", "lifecycle", "storage-class", "remote", "sql"),
+    "Users and access": ("user", "key", "access", "operator", "token", "keyring"),
+    "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook"),
+    "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
+    "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
+    "Scripting and development": ("context", "wait", "completion", "dev"),
+}
+"""How `dwctl --help` lists the commands."""
 OVERVIEW = {"--help", "-h", "--version"}
 """These first words only list the groups. None is loaded for that."""
 VersionFlag = Annotated[
@@ -135,7 +146,9 @@ def command_tree(first_word: str = "") -> typer.Typer:
     """Returns all commands, or only the group that a command line begins with: loading all is slow."""
     app = typer.Typer(
         name="dwctl",
-        help="Operate a dwd storage cluster.",
+        help="Operate a dwd storage cluster.\n\n"
+        "`dwctl help COMMAND` explains a command. `dwctl help topics` lists the pages of the manual.",
+        context_settings={"obj": HEADINGS} if first_word not in {*GROUPS, *VERBS} else {},
         epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 refused by a safety check, 5 unavailable "
         "(nothing was changed), 6 outcome not known, 7 not allowed, 8 conflict.",
         add_completion=False,

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 from dwctl import forms
 from dwctl.invocation import Form, current
 from dwctl.tables import Line, Table, laid_out, names, plain
-from dwctl.terminal import has_colours, styled, width_of
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.escaping import has_controls, visible, visible_lines
 from dwd.base.exits import report
+from dwd.base.terminal import has_colours, styled, width_of
 
 DOCUMENTS = frozenset({Form.JSON, Form.YAML})
 """In these forms an error is a document too: one line of JSON, which is YAML as well."""

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
-from dwctl.terminal import columns_of, folded
 from dwd.base.escaping import visible
 from dwd.base.frozen import frozen
+from dwd.base.terminal import columns_of, folded
 from dwd.base.units import format_time
 
 if TYPE_CHECKING:

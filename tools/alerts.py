@@ -14,7 +14,7 @@ HEAD = f"""\
 # Alerts
 
 `make docs` writes this page from the table of {len(all_rules())} rules. The cluster evaluates them itself
-([how](design/alert-rules.md)), and [Prometheus can](../deploy/prometheus/rules.yaml) too.
+([how](design/alerting.md)), and [Prometheus can](../deploy/prometheus/rules.yaml) too.
 
 Critical means that somebody must act now, Warning on the next working day, and Info not at all. An alert carries its
 command with the words in capitals filled in.

@@ -8,8 +8,8 @@ from typing import Any
 import typer
 
 from dwctl.cmdline import tree
-from dwctl.cmdline.pages import Page, Rows, page_of
 from dwctl.main import command_tree
+from dwd.base.help_pages import Page, Rows, page_of
 from dwd.node.cli import app as dwd
 
 HEAD = """# Commands

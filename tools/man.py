@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dwctl.cmdline import tree
-from dwctl.cmdline.pages import Page, page_of
+from dwd.base.help_pages import Page, page_of
 from dwd.base.version import VERSION
 from tools.commands import roots
 

@@ -16,8 +16,8 @@ from tools.metrics import COLUMNS
 HEAD = f"""\
 # System tables
 
-`make docs` writes this page from the declarations. [Useful queries](how-to/query-the-system-tables.md) are shown
-elsewhere, and so is [how the tables work](design/sql-tables.md).
+`make docs` writes this page from the declarations. [Useful queries](how-to/queries.md#query-the-system-tables) are shown
+elsewhere, and so is [how the tables work](design/sql.md).
 
 A query fails where you lack a right. It never leaves out a row or a value in silence.
 

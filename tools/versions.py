@@ -31,7 +31,7 @@ A binary opens the data of its own series and of [every earlier one](compatibili
 
 Daemons that run side by side must be of one series, or of two neighbouring ones. So a rolling upgrade to dwd {THIS}
 begins at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
-A cluster that is [stopped for the upgrade](how-to/upgrade-by-hand.md#skip-a-series) may skip any number of series.
+A cluster that is [stopped for the upgrade](how-to/manual-upgrades.md#upgrade-by-hand) may skip any number of series.
 dwd 0.1 counts as the series 1.0.
 """
 OUTSIDE = """\

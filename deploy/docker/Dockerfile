@@ -1,5 +1,5 @@
 # dwd and dwctl in one image, without compilers or pip, run by a user without rights on a root that may be read-only.
-#   make image                      (docs/how-to/run-in-containers.md)
+#   make image                      (docs/how-to/containers.md)
 # BASE is any Debian with Python 3.11 or newer as `python`. Name it by its digest to build the same image again.
 ARG BASE=docker.io/library/python:3.13-slim
 
@@ -23,6 +23,7 @@ RUN python -m venv /build && /build/bin/pip install --quiet --no-compile --requi
 COPY README.md LICENSE ./
 COPY dwd dwd
 COPY dwctl dwctl
+COPY docs docs
 RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /dist . \
  && /build/bin/pip --python /opt/dwd/bin/python install --quiet --no-index --no-deps /dist/*.whl
 COPY tools/release/sbom.py ./

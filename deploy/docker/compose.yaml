@@ -3,8 +3,8 @@
 #   docker compose -f deploy/docker/compose.yaml exec n1 dwctl cluster status
 #   docker compose -f deploy/docker/compose.yaml exec n1 cat /operator/s3.json      # the first S3 key
 # S3 answers on localhost:7481 ... 7486.
-# With four cores or more for each node, add DWD_GATEWAY_WORKERS below (see docs/how-to/many-cores.md).
-# Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md).
+# With four cores or more for each node, add DWD_GATEWAY_WORKERS below (see docs/how-to/serve-s3.md#use-more-cores).
+# Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md#back-up-a-cluster).
 
 name: dwd
 

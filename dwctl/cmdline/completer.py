@@ -12,7 +12,7 @@ from typing import Any
 
 from dwctl.cmdline import tree, values
 from dwctl.cmdline.dispatch import HELP, Load
-from dwctl.cmdline.pages import choices, summary
+from dwd.base.help_pages import below, choices, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 """Only such words are offered: shells insert what they are given without quoting it."""
@@ -31,8 +31,8 @@ def _offered(found: tree.Found, typed: str) -> dict[str, str]:
     given, count, pending = _read(found.rest, options)
     if pending is None and typed.startswith("-"):
         return {name: one.help or "" for name, one in options.items() if name.startswith("--")} | {HELP[0]: ""}
-    if pending is None and tree.below(found.command):
-        return {} if found.rest else {name: summary(inner) for name, inner in tree.below(found.command).items()}
+    if pending is None and below(found.command):
+        return {} if found.rest else {name: summary(inner) for name, inner in below(found.command).items()}
     arguments = [one for one in parameters if one.param_type_name == "argument"]
     if pending is None and arguments and (count < len(arguments) or arguments[-1].nargs == -1):
         pending = arguments[min(count, len(arguments) - 1)]

@@ -1,4 +1,4 @@
-"""Runs one command line: a verb, a page of help, or an error that suggests what was meant."""
+"""Runs one command line: a verb, a page of help or of the manual, or an error that suggests what was meant."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from typing import Any
 import typer
 
 from dwctl.cmdline import effects, tree
-from dwctl.output import print_styled
-from dwctl.terminal import has_colours, width_of
+from dwctl.output import print_exact, print_styled
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
+from dwd.base.help_pages import HELP, asks_for_help, below, is_verb, page_of
+from dwd.base.terminal import has_colours, width_of
 
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
 """The exception for invalid options. typer does not export it by name."""
-HELP = ("--help", "-h")
 
 Load = Callable[[str], typer.Typer]
 """Returns the commands that a line with this first word may need; all of them for the empty word."""
@@ -25,13 +25,16 @@ Load = Callable[[str], typer.Typer]
 def run(load: Load, words: Sequence[str]) -> int:
     """Returns the exit code. Raises InvalidArgument for a line that is not understood."""
     if words[:1] == ["help"]:
+        if words[1:] and not words[1].startswith("-") and words[1] not in below(tree.declared(load(HELP[0]))):
+            _print_topic("-".join(words[1:]))
+            return Exit.DONE
         words = [*words[1:], HELP[0]]
     words = tree.spelled_out(words)
     found = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
     name, command, rest = " ".join(("dwctl", *found.path)), found.command, found.rest
-    if tree.below(command) and rest and not rest[0].startswith("-"):
+    if below(command) and rest and not rest[0].startswith("-"):
         raise _unknown(load, found)
-    if asks_for_help(command, rest) or not (rest or tree.is_verb(command)):
+    if asks_for_help(command, rest) or not (rest or is_verb(command)):
         _print_help(name, command)
         return Exit.DONE if rest else Exit.USAGE
     try:
@@ -45,34 +48,30 @@ def run(load: Load, words: Sequence[str]) -> int:
     return Exit.DONE
 
 
-def asks_for_help(command: Any, words: Sequence[str]) -> bool:
-    """Returns whether -h or --help appears as an option, and not as the value of one."""
-    valued = {name for one in command.params if not getattr(one, "is_flag", True) for name in one.opts}
-    remaining = iter(words)
-    for word in remaining:
-        if word in {*HELP, "--"}:
-            return word in HELP
-        if word in valued:
-            next(remaining, None)
-    return False
-
-
 def _usage_hint(name: str, command: Any) -> str:
     """Returns a hint. Only read-only verbs get an example, because people paste hints."""
-    from dwctl.cmdline.pages import page_of
-
     see = f"see `{name} --help`"
-    if not tree.is_verb(command):
+    if not is_verb(command):
         return f"options follow the verb; {see}"
     examples = page_of(name, command).examples if effects.only_reads(name.removeprefix("dwctl ")) else ()
     return f"write it like `{examples[0]}`, or {see}" if examples else see
 
 
 def _print_help(name: str, command: Any) -> None:
-    from dwctl.cmdline.help import help_text
-    from dwctl.cmdline.pages import page_of
+    from dwd.base.help_text import help_text
 
     print_styled(help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout)))
+
+
+def _print_topic(topic: str) -> None:
+    from dwctl import manual
+
+    if topic != "topics":
+        print_exact(manual.readable(manual.link_of(topic)))
+        return
+    print_exact("Read a page or one of its tasks with `dwctl help TOPIC`.\n")
+    for name, title, tasks in manual.contents():
+        print_exact("\n".join([f"{name:<28}{title}", *(f"  {task}" for task in tasks)]))
 
 
 def _unknown(load: Load, found: tree.Found) -> InvalidArgument:

@@ -13,6 +13,7 @@ from dwctl.cmdline.parameters import expanded
 from dwctl.cmdline.plain import read_plainly
 from dwctl.cmdline.shared import equip
 from dwd.base.frozen import frozen
+from dwd.base.help_pages import below, is_verb
 
 IMPLIED = {"sql": "query"}
 """The verb that a noun stands for when no verb follows it."""
@@ -41,15 +42,6 @@ def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
 def declared(app: typer.Typer) -> Any:
     """Returns the root command with only the options that the verbs' parameters stand for."""
     return typer.main.get_command(_expanded(app))
-
-
-def below(command: Any) -> dict[str, Any]:
-    return {name: inner for name, inner in getattr(command, "commands", {}).items() if not inner.hidden}
-
-
-def is_verb(command: Any) -> bool:
-    """Whether the command does something. A noun may, when no verb follows it."""
-    return not hasattr(command, "commands") or bool(command.invoke_without_command)
 
 
 def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:

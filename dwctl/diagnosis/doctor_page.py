@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Line, Table, table
-from dwctl.terminal import folded
 from dwd.base.escaping import visible
+from dwd.base.terminal import folded
 from dwd.base.units import counted
 
 if TYPE_CHECKING:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dwctl.tables import Line
-from dwctl.terminal import columns_of
 from dwd.base.escaping import visible
+from dwd.base.terminal import columns_of
 
 ONE_WIDE = dict.fromkeys(map(ord, "▁▂▃▄▅▆▇█━╌─●▲…↑↓←→·"), "x")
 """The signs that top draws. Knowing them spares a look into the tables of Unicode for nearly every line."""

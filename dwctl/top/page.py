@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.tables import PADDING, Column, Line, Table, shown
-from dwctl.terminal import folded
 from dwctl.top.cells import NUMBER_CHARS
 from dwctl.top.head import head
 from dwctl.top.lines import cut, spread, width_of_line, width_of_text
@@ -15,6 +14,7 @@ from dwctl.top.rates import Rates
 from dwctl.top.view import KEYS, View
 from dwd.base.escaping import visible
 from dwd.base.frozen import frozen
+from dwd.base.terminal import folded
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2

@@ -18,7 +18,7 @@ from contextlib import ExitStack, suppress
 from typing import Self
 
 from dwctl.tables import Line
-from dwctl.terminal import has_colours, styled
+from dwd.base.terminal import has_colours, styled
 
 ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 """The alternate screen, no cursor, no wrapping."""

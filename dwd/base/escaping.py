@@ -1,4 +1,4 @@
-"""Escapes users' text for people and for shells. `docs/design/escaping.md` names the escaper of every other output."""
+"""Escapes users' text for people and for shells. `docs/design/dwctl.md` names the escaper of every other output."""
 
 from __future__ import annotations
 

@@ -15,13 +15,16 @@ import os
 import resource
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.escaping import accept_any_character, shell_word
 from dwd.base.exits import Exit, exit_code, report
+from dwd.base.help_pages import HELP, asks_for_help, is_verb, page_of
+from dwd.base.help_text import help_text
+from dwd.base.terminal import has_colours, width_of
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
 from dwd.node.commands import slot
@@ -40,6 +43,7 @@ app = typer.Typer(
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
+    rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 app.command()(quickstart)
@@ -314,10 +318,26 @@ def main(command: typer.Typer = app) -> None:
     accept_any_character(sys.stdout)
     try:
         with refusing_bad_values():
+            _exit_with_help(command, sys.argv[1:])
             command()
     except DwError as error:
         sys.stderr.write(report(error))
         sys.exit(exit_code(error))
+
+
+def _exit_with_help(root: typer.Typer, words: list[str]) -> None:
+    """Prints the help in the layout of dwctl and exits, if the words ask for it or name no verb."""
+    if words[1:] and set(HELP).isdisjoint(words):
+        return
+    command: Any = typer.main.get_command(root)
+    name = "dwd"
+    while words and words[0] in getattr(command, "commands", {}):
+        command, name, words = command.commands[words[0]], f"{name} {words[0]}", words[1:]
+    is_unknown = bool(words) and not is_verb(command) and not words[0].startswith("-")
+    if not is_unknown and (asks_for_help(command, words) or not (words or is_verb(command))):
+        text = help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout))
+        sys.stdout.write(text + "\n")
+        sys.exit(Exit.DONE if words else Exit.USAGE)
 
 
 if __name__ == "__main__":

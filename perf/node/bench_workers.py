@@ -3,7 +3,7 @@
     python -m perf.node.bench_workers [--nodes 6] [--seconds 3]
 
 Only the first node has workers and clients. The projection is for a cluster whose nodes all have as many clients:
-each daemon then does for the others what they all did for the first. docs/design/many-cores.md explains the model.
+each daemon then does for the others what they all did for the first. docs/design/gateway.md explains the model.
 """
 
 from __future__ import annotations

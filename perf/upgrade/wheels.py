@@ -22,7 +22,7 @@ from dwd.base.releases import THIS as THIS_RELEASE
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = ROOT / "dist" / "proof"
 PATCHES = Path(__file__).with_name("patches")
-PACKED = ("dwd", "dwctl", "pyproject.toml", "README.md", "LICENSE")
+PACKED = ("dwd", "dwctl", "docs", "pyproject.toml", "README.md", "LICENSE")
 
 COMMITS = {"1.0.0": "7b550ad2", "1.1.0": "3fa7dffb"}
 """One release of each earlier series, the oldest first."""

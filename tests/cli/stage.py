@@ -19,9 +19,9 @@ import typer
 
 from dwctl.client import AdminClient
 from dwctl.cmdline import tree
-from dwctl.cmdline.pages import page_of
 from dwctl.files import write_whole
 from dwctl.main import command_tree
+from dwd.base.help_pages import page_of
 from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock

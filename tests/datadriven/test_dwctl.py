@@ -22,8 +22,8 @@ import pytest
 import dwctl
 from dwctl import tables
 from dwctl.cmdline import tree
-from dwctl.cmdline.help import help_text
-from dwctl.cmdline.pages import page_of
+from dwd.base.help_pages import page_of
+from dwd.base.help_text import help_text
 from tests.cli import schemas
 from tests.cli.lines import Line, lines
 from tests.cli.samples import Waited

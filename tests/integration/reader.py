@@ -15,11 +15,11 @@ from collections import deque
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from dwctl import manual
 from dwctl.dev.cluster import has_started
 from perf.harness.shell import Shell
 from tests.integration.harness import Daemon, until
 
-DOCS = Path(__file__).parents[2] / "docs"
 NETWORK = f"127.{1 + os.getpid() // 256 % 254}.{os.getpid() % 256}."
 """The pages name fixed ports, so each process has addresses of its own."""
 CONFIG = "/etc/dwd/dwd.toml"
@@ -45,7 +45,8 @@ class Step:
 
 
 def blocks(page: str, language: str) -> list[str]:
-    found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
+    text = manual.markdown(manual.link_of(page))
+    found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", text, re.MULTILINE | re.DOTALL)
     return [textwrap.dedent(block) for block in found]
 
 
@@ -138,7 +139,7 @@ class Machines:
 
 
 class Reader:
-    """Goes through one page. `values` are what the reader puts in place of the page's examples."""
+    """Goes through one topic of `dwctl help`. `values` are what the reader puts in place of the page's examples."""
 
     def __init__(self, machines: Machines, page: str) -> None:
         self.values: dict[str, str] = {}

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from dwctl import manual
 from tests.integration.clients import client_at
 from tests.integration.harness import Cluster
 
 MODULE = os.environ.get("FIPS_MODULE", "")
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "run-in-fips-mode.md"
+PAGE = manual.markdown(manual.link_of("run-in-fips-mode"))
 
 
 @pytest.mark.campaign
@@ -31,7 +32,7 @@ def test_node_serves_in_fips_mode_and_does_not_start_without_the_provider(
 
     install = ["openssl", "fipsinstall", "-quiet", "-module", MODULE, "-out", str(tmp_path / "fipsmodule.cnf")]
     subprocess.run(install, check=True)
-    (written,) = re.findall(r"```ini\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    (written,) = re.findall(r"```ini\n(.*?)```", PAGE, re.DOTALL)
     (tmp_path / "openssl.cnf").write_text(written.replace("/etc/dwd", str(tmp_path)))
     cluster.env |= {"OPENSSL_CONF": str(tmp_path / "openssl.cnf"), "OPENSSL_MODULES": str(Path(MODULE).parent)}
     cluster.act("start", "n1")

@@ -1,4 +1,4 @@
-"""docs/migrating.md, command by command, against a second S3 server."""
+"""docs/how-to/import.md, command by command, against a second S3 server."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 
+from dwctl import manual
 from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.integration.clients import Anywhere
 from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
 
-PAGE = Path(__file__).parents[2] / "docs" / "migrating.md"
+PAGE = manual.markdown(manual.link_of("how-to/import"))
 BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)
 OTHER_SERVERS = re.compile(r"https?://\w+\.example\.com:\d+")
 OBJECTS = {f"d{number % 3}/k {number}": b"%d" % number * 1_000 for number in range(12)}
@@ -47,7 +48,7 @@ def mirror(cluster: Cluster) -> dict[str, Any]:
 
 @pytest.mark.slow
 def test_every_command_of_the_page_does_what_it_says(cluster: Cluster, old: str) -> None:
-    commands = [line for block in BLOCK.findall(PAGE.read_text()) for line in block.splitlines()]
+    commands = [line for block in BLOCK.findall(PAGE) for line in block.splitlines()]
     for line in commands:
         words = shlex.split(OTHER_SERVERS.sub(old, line))
         assert words[0] == "dwctl"

@@ -51,10 +51,6 @@ def settle(machines: Machines, *, devices: int) -> None:
     machines.run("dwctl wait cluster=healthy heal=done")
 
 
-def how_to(machines: Machines, name: str) -> Reader:
-    return Reader(machines, f"how-to/{name}.md")
-
-
 def require_pictures(machines: Machines) -> None:
     machines.run("rm -rf back && dwctl object cp -r dwd://photos/2019 back && diff -r pictures back")
 
@@ -66,73 +62,73 @@ def test_tutorial_works_as_it_is_written(machines: Machines) -> None:
 def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
     for name in (
         *("give-an-application-access", "set-quotas", "size-a-cluster", "choose-a-profile", "encrypt-a-bucket"),
-        *("scrub", "look-at-past-metrics", "copy-a-directory", "share-or-restore-an-object", "empty-a-bucket"),
+        *("scrub-the-disks", "query-past-metrics", "copy-a-directory", "share-or-restore-an-object", "empty-a-bucket"),
     ):
-        how_to(three, name).through()
+        Reader(three, name).through()
 
 
 def test_page_about_queries_over_files_works_as_it_is_written(three: Machines) -> None:
-    how_to(three, "query-files").through()
+    Reader(three, "query-files").through()
 
 
 def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> None:
     three.run(f"cp {Path(__file__).parents[2] / 'deploy' / 'slo.yaml'} slo.yaml")
-    how_to(three, "set-objectives").through()
-    how_to(three, "error-budget").through()
+    Reader(three, "set-objectives").through()
+    Reader(three, "explain-an-error-budget").through()
     three.run("head -c 4 slo.pdf | grep %PDF")
 
 
 def test_page_about_verifying_the_trail_works_as_it_is_written(three: Machines) -> None:
-    page = how_to(three, "verify-the-audit-trail")
+    page = Reader(three, "verify-the-audit-log")
     page.values = {"1042": "1", " --follow": "", "2026-01-01": "1d"}
     page.through()
 
 
 def test_pages_about_data_classes_work_as_they_are_written(three: Machines) -> None:
-    how_to(three, "classify-data").through()
+    Reader(three, "classify-data").through()
     three.run("echo notes > notes.txt")
-    page = how_to(three, "keep-and-dispose-of-data")
+    page = Reader(three, "retain-and-dispose-of-data")
     page.through("certificate list")
     page.values["j142"] = ask(three, "compliance certificate list")["disposals"][0]["job"]
     page.through()
 
 
 def test_page_about_scripts_works_as_it_is_written(three: Machines) -> None:
-    how_to(three, "script-dwctl").through()
+    Reader(three, "script-dwctl").through()
 
 
 def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machines) -> None:
-    how_to(three, "add-an-operator").through()
-    page = how_to(three, "rotate-keys")
+    Reader(three, "add-an-operator").through()
+    page = Reader(three, "rotate-keys")
     three.run("dwctl user create ann")
     page.values["DWAKEXAMPLE"] = ask(three, "key create ann")["id"]
     page.through()
-    page = how_to(three, "rotate-the-authority")
+    page = Reader(three, "rotate-the-certificate-authority")
     page.values = {
         "within 60": "within 0",
         "0123456789abcdef": ask(three, "cluster authority show")["authorities"][0]["name"],
     }
     page.through()
-    page = how_to(three, "recover-expired-certificates")
+    page = Reader(three, "recover-from-expired-certificates")
     page.skip_to("operator-issue")  # the rest takes a certificate that has expired, as in test_identities.py
     page.through()
-    how_to(three, "migrate-a-nodes-files").through()
-    page = how_to(three, "put-behind-a-load-balancer")
+    Reader(three, "migrate-the-files-of-a-node").through()
+    page = Reader(three, "use-a-load-balancer")
     three.configure("n2", page.settings)
-    how_to(three, "upgrade-by-hand").through("node list")  # it checks the settings of n2, and restarts it
+    Reader(three, "upgrade-by-hand").through("node list")  # it checks the settings of n2, and restarts it
     page.through()
-    page = how_to(three, "serve-s3-over-tls")
+    page = Reader(three, "serve-s3-over-tls")
     three.configure("n1", page.settings)
     page.through()
     require_pictures(three)
 
 
 def test_pages_about_disks_work_as_they_are_written(three: Machines) -> None:
-    page = how_to(three, "add-a-disk")
+    page = Reader(three, "add-a-disk")
     three.configure("n2", page.settings)
     page.through()
     settle(three, devices=4)
-    page = how_to(three, "replace-a-disk")
+    page = Reader(three, "replace-a-disk")
     page.values["5f0c1d2e"] = next(one["id"] for one in ask(three, "device list")["devices"] if "disk2" in one["path"])
     page.through("systemctl stop")
     shutil.rmtree(three.path("n2", "/srv/disk2"))
@@ -141,15 +137,15 @@ def test_pages_about_disks_work_as_they_are_written(three: Machines) -> None:
 
 
 def test_pages_about_nodes_work_as_they_are_written(three: Machines) -> None:
-    page = how_to(three, "add-a-node")
+    page = Reader(three, "add-a-node")
     three.configure("n4", page.settings)
     page.values["TOKEN"] = page.through("join-token").split()[0]
     page.through()
     settle(three, devices=4)
     three.run("dwctl bucket set-profile photos replica-3")
-    how_to(three, "remove-a-node").through()
+    Reader(three, "remove-a-node").through()
     three.daemons.pop("n3").end(signal.SIGKILL)
-    page = how_to(three, "replace-a-dead-node")
+    page = Reader(three, "replace-a-dead-node")
     page.through("heal status")
     three.add(5)
     page.through()
@@ -171,7 +167,7 @@ def test_pages_about_channels_work_as_they_are_written(machines: Machines, tmp_p
         )
         machines.run("dwctl alert channels remove chat --yes")
         for name in ("send-alerts-to-a-pager", "send-alerts-to-chat-or-mail"):
-            page = how_to(machines, name)
+            page = Reader(machines, name)
             page.values = {
                 "pagerduty.key": f"pagerduty.key --endpoint {pager.endpoint} {local}",
                 "opsgenie.key": f"opsgenie.key --endpoint {genie.endpoint} {local}",
@@ -189,7 +185,7 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
         "control, the shard and the trail have lost their quorum",
         lambda: "3 groups without" in three.run("dwctl cluster recover plan || true"),
     )
-    page = how_to(three, "recover-a-lost-quorum")
+    page = Reader(three, "how-to/quorum")
     page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
     page.through()
     assert len(ask(three, "object list photos")["objects"]) == 4
@@ -200,7 +196,7 @@ def test_pages_about_settings_and_history_work_as_they_are_written(three: Machin
         *("roll-back-a-setting", "change-a-setting", "change-the-tier"),
         *("find-out-what-happened", "find-out-why-something-waits", "set-a-survival-goal", "open-the-console"),
     ):
-        how_to(three, name).through()
+        Reader(three, name).through()
 
 
 def test_pages_about_shards_and_planned_outages_work_as_they_are_written(three: Machines) -> None:
@@ -208,9 +204,9 @@ def test_pages_about_shards_and_planned_outages_work_as_they_are_written(three: 
     settle(three, devices=4)
     for name in (
         *("take-a-node-down-for-maintenance", "fail-over-a-zone", "find-hot-keys", "move-a-shard", "split-a-shard"),
-        *("choose-a-shard-mode", "let-autopilot-remove-dead-nodes"),
+        *("choose-a-shard-mode", "remove-dead-nodes-automatically"),
     ):
-        how_to(three, name).through()
+        Reader(three, name).through()
     require_pictures(three)
 
 
@@ -221,22 +217,22 @@ def test_pages_about_handling_alerts_work_as_they_are_written(three: Machines) -
         three.daemons.pop("n3").end(signal.SIGKILL)
         until("the pager is told", lambda: any("NodeDown" in one.dedup_key for one in pager.incidents))
         for name in ("handle-an-alert", "silence-alerts", "escalate-alerts"):
-            how_to(three, name).through()
+            Reader(three, name).through()
 
 
 def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
     machines.found(1)
     machines.run("dwctl user create alice && dwctl user create bob")
-    assert "bob" in how_to(machines, "review-access").through()
-    assert "closed" in how_to(machines, "record-an-incident").through()
-    assert "is signed by that key" in how_to(machines, "prepare-an-audit").through()
+    assert "bob" in Reader(machines, "review-access").through()
+    assert "closed" in Reader(machines, "record-an-incident").through()
+    assert "is signed by that key" in Reader(machines, "prepare-an-audit").through()
 
 
 def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
-    how_to(three, "run-a-query").through()
+    Reader(three, "run-a-query").through()
     three.run("grep 2019/a/1.jpg objects.csv")
     Reader(three, "sql-secure-patterns.md").through()
-    page = how_to(three, "limit-and-watch-queries")
+    page = Reader(three, "limit-and-watch-queries")
     page.values["user/ann"] = ask(three, "sql history")["queries"][0]["user"]
     page.through("security allow add")
     until(
@@ -247,6 +243,6 @@ def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
 
 def test_page_about_postgresql_clients_works_as_it_is_written(machines: Machines) -> None:
     try:
-        assert "dwt_" in how_to(machines, "connect-postgresql-clients").through()
+        assert "dwt_" in Reader(machines, "connect-postgresql-clients").through()
     finally:
         machines.run("dwctl dev down --dir data")

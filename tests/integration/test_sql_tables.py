@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from dwctl import manual
 from tests.integration.clients import Anywhere, bucket, catch_up
 from tests.integration.harness import Cluster, until
 from tests.integration.test_sql_service import call
 
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "query-the-system-tables.md"
+PAGE = manual.markdown(manual.link_of("query-the-system-tables"))
 
 
 def rows(cluster: Cluster, text: str) -> Any:
@@ -49,7 +49,7 @@ def test_queries_of_the_page_run_and_scans_outlive_a_split_and_name_a_silent_nod
     client.call(lambda s3: s3.create_bucket(Bucket="photos"))
     for key in keys:
         client.call(lambda s3, key=key: s3.put_object(Bucket="photos", Key=key, Body=b"x", Tagging="keep=forever"))
-    commands = re.findall(r"^\$ dwctl (.*)", PAGE.read_text().replace("\\\n", ""), re.MULTILINE)
+    commands = re.findall(r"^\$ dwctl (.*)", PAGE.replace("\\\n", ""), re.MULTILINE)
 
     grown, _, kept, *_ = [cluster.dwctl(*shlex.split(command)).good().json for command in commands]
 

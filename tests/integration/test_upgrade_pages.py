@@ -24,7 +24,7 @@ ADDED = {"plan": ORDER, "start": (*ORDER, "--yes"), "finalize": ("--yes",), "rol
 
 def parts_of_page() -> tuple[list[Step], list[Step]]:
     """Returns the steps of an upgrade to this tree, and those of the last section, which begins at 1.0."""
-    page = steps("how-to/upgrade-a-cluster.md")
+    page = steps("upgrade-a-cluster")
     last = next(number for number, step in enumerate(page) if "dwctl wait" in step.command)
     return [replace(step, command=re.sub(r"\d+\.\d+\.\d+", THIS, step.command)) for step in page[:last]], page[last:]
 
@@ -61,7 +61,7 @@ def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
         assert (status["upgrade"]["phase"], status["upgrade"]["waived"]) == ("finalized", ["backups"])
         assert status["way_back"].startswith("open: a rollback")
         assert [one["stage"] for one in status["passages"]] == ["done"] * 3
-        type_steps(lab, steps("how-to/roll-back-an-upgrade.md"))
+        type_steps(lab, steps("roll-back-an-upgrade"))
         assert set(lab.releases().values()) == {TAGGED}
         lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
     require_no_failure(traffic)
@@ -73,7 +73,7 @@ def test_section_about_the_first_release_works_and_can_be_rolled_back(tmp_path: 
         type_steps(lab, parts_of_page()[1])
         assert {series_at(version).name for version in versions(lab)} == {"1.1"}
         assert lab.ask("upgrade", "status")["way_back"].startswith("open: a rollback undoes")
-        type_steps(lab, steps("how-to/roll-back-an-upgrade.md"))
+        type_steps(lab, steps("roll-back-an-upgrade"))
         assert set(lab.releases().values()) == {FIRST}
         lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
     require_no_failure(traffic)

@@ -1,4 +1,4 @@
-# docs/how-to/run-on-kubernetes.md says how to install this chart. values.schema.json refuses unknown keys.
+# docs/how-to/kubernetes.md says how to install this chart. values.schema.json refuses unknown keys.
 
 image:
   # Where you pushed the image of deploy/docker/Dockerfile. Each tag is a release, like 1.1.0.

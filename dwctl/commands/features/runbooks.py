@@ -235,7 +235,7 @@ def _linted(runbook: str, context: str | None, sink: Output, *, here: bool = Fal
             found = client.ask(client.runbooks.LintRunbook, _choice(runbook))
     if found.problems:
         sink.value(as_document(found), "\n".join(f"{runbook}:{one.line}: {one.message}" for one in found.problems))
-        raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see docs/design/runbooks.md")
+        raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see `dwctl help runbooks.md`")
     return found
 
 

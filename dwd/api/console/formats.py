@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from dwd.api.console.options import ROOT
 from dwd.base.escaping import visible, visible_lines
+from dwd.base.manual import help_command
 from dwd.base.units import (
     counted,
     first_few,
@@ -121,6 +122,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "optional": optional,
     "percent": percent,
     "prose": prose,
+    "help_command": help_command,
     "sentence": sentence,
     "tame": visible,
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",

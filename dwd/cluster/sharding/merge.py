@@ -1,4 +1,4 @@
-"""The job "shard.merge": one new shard takes over the keys of two neighbours (docs/design/splits.md)."""
+"""The job "shard.merge": one new shard takes over the keys of two neighbours (docs/design/shards.md)."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, MINUTE, gain, level
 from dwd.runtime.observability.query import NODE
 
-_RUNBOOK = "docs/how-to/mend-the-audit-trail.md"
+_RUNBOOK = "docs/how-to/audit-log.md#repair-the-audit-log"
 
 RULES = (
     Rule(
@@ -87,7 +87,7 @@ RULES = (
         diagnosis="Read the anchor's trouble.",
         command="dwctl audit status",
         mitigation="Remove the cause, and it catches up. If it holds another root, verify the trail.",
-        runbook="docs/how-to/keep-the-audit-trail.md",
+        runbook="docs/how-to/audit-log.md#retain-the-audit-log",
     ),
 )
 SECTIONS = {"Audit trail": RULES}

@@ -26,7 +26,7 @@ RULES = (
         diagnosis="Ask what it waits for.",
         command="dwctl why {job_id}",
         mitigation="Give it what it waits for, resume it, or cancel it.",
-        runbook="docs/how-to/find-out-why-something-waits.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="JobFailed",
@@ -40,7 +40,7 @@ RULES = (
         diagnosis="Find the job. `dwctl job show` gives its error.",
         command="dwctl job list --all --kind {kind}",
         mitigation="Remove the cause, and start the job again.",
-        runbook="docs/how-to/find-out-what-happened.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-what-happened",
     ),
     Rule(
         name="BackupLate",
@@ -56,7 +56,7 @@ RULES = (
         diagnosis="Read the policy's alarms.",
         command="dwctl backup status {policy}",
         mitigation="Remove the cause, then take a backup with `dwctl backup run`.",
-        runbook="docs/how-to/backups.md",
+        runbook="docs/how-to/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupBlocked",
@@ -70,7 +70,7 @@ RULES = (
         diagnosis="Read the policy's alarms.",
         command="dwctl backup status {policy}",
         mitigation="Mount or enlarge the target, or keep fewer backups and run `dwctl backup prune`.",
-        runbook="docs/how-to/backups.md",
+        runbook="docs/how-to/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupDamaged",
@@ -87,7 +87,7 @@ RULES = (
         diagnosis="Read the verdict, which names what is damaged.",
         command="dwctl backup repo show {repo}",
         mitigation="Mend the target, take a new backup, and verify again with `dwctl backup verify`.",
-        runbook="docs/how-to/backups.md",
+        runbook="docs/how-to/backups.md#back-up-a-cluster",
         group_by=("repo",),
     ),
     Rule(
@@ -105,7 +105,7 @@ RULES = (
         diagnosis="Verify it now. If the job is refused, the error says why the schedule fails too.",
         command="dwctl backup verify {repo} --depth {depth}",
         mitigation="Remove what keeps the job from starting, or widen the schedule's window.",
-        runbook="docs/how-to/backups.md",
+        runbook="docs/how-to/backups.md#back-up-a-cluster",
         group_by=("repo",),
     ),
 )

@@ -19,7 +19,7 @@ RULES = (
         diagnosis="See which check it is, since when, and why.",
         command="dwctl compliance status",
         mitigation="Take the step that the status names, then run `dwctl compliance test`.",
-        runbook="docs/how-to/enforce-a-framework.md",
+        runbook="docs/how-to/compliance.md#enforce-a-framework",
     ),
     Rule(
         name="BreakGlassUsed",
@@ -35,7 +35,7 @@ RULES = (
         diagnosis="See who it was, and why. The audit trail has what they did.",
         command="dwctl compliance break-glass list",
         mitigation="Have another admin or an auditor review it. That also ends it.",
-        runbook="docs/how-to/break-the-glass.md",
+        runbook="docs/how-to/compliance.md#give-emergency-access",
     ),
 )
 SECTIONS = {"Compliance": RULES}

@@ -20,7 +20,7 @@ RULES = (
         diagnosis="Read the report, which names each check that did not hold.",
         command="dwctl drill report {scenario}",
         mitigation="Mend that, and run the drill again. The alert ends when it passes.",
-        runbook="docs/how-to/drills.md",
+        runbook="docs/how-to/drills.md#run-a-drill",
     ),
     Rule(
         name="DrillOverdue",
@@ -39,7 +39,7 @@ RULES = (
         diagnosis="See why it was not started, or what stopped it.",
         command="dwctl drill list",
         mitigation="Remove the cause, and run it with `dwctl drill run`.",
-        runbook="docs/how-to/drills.md",
+        runbook="docs/how-to/drills.md#run-a-drill",
     ),
 )
 SECTIONS = {"Drills": RULES}

@@ -14,7 +14,7 @@ from dwd.runtime.observability.query import Combine
 _LEFT = level("dwd.slo.budget.left", "objective", unit=Unit.SHARE, combine=Combine.MIN, of_leader=True)
 _EXPLAIN = "dwctl slo explain {objective}"
 _DIAGNOSIS = "See which nodes, buckets and errors used the budget, and what happened at that time."
-_RUNBOOK = "docs/how-to/error-budget.md"
+_RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
 
 
 def _burns(pair: str, rate: float, windows: str) -> Threshold:

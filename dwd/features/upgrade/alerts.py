@@ -18,7 +18,7 @@ RULES = (
         diagnosis="The status says why it stands, and what each node runs.",
         command="dwctl upgrade status",
         mitigation="Mend the cause, then `dwctl upgrade resume`. Or go back with `dwctl upgrade rollback`.",
-        runbook="docs/how-to/upgrade-a-cluster.md",
+        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
         inhibits=(Inhibition(rule="VersionMix"),),
     ),
     Rule(
@@ -38,7 +38,7 @@ RULES = (
         diagnosis="See what a rollback could still do afterwards.",
         command="dwctl upgrade finalize --dry-run",
         mitigation="Finalise the upgrade, or roll it back.",
-        runbook="docs/how-to/upgrade-a-cluster.md",
+        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
     ),
 )
 SECTIONS = {"Upgrades": RULES}

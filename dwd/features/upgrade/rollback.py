@@ -154,7 +154,7 @@ class RollbackKind:
 
         await for_each_concurrent(self._context.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
         if not has_it:
-            hint = "run the nodes by `dwd slot run` (docs/how-to/install-a-release-in-a-slot.md)"
+            hint = "run the nodes by `dwd slot run` (`dwctl help install-a-release-in-a-slot`)"
             raise SafetyRefused("upgrade.no_supervisor", "no supervisor answers, so no node can go back", hint=hint)
         if lacking := [name for name, has in has_it.items() if not has]:
             hint = "install it there: `dwd slot install`"
@@ -170,9 +170,7 @@ class RollbackKind:
         for site in await inspect_nodes(rows, source, self._context.switcher(Method.SLOTS), fetches=False):
             found = site.fitness.faults if site.fitness else ()
             if faults := [one for one in found if FINALIZED not in one]:
-                hint = (
-                    "mend dwd.toml there; where `dwd migrate` has renamed keys, docs/versions.md has the former names"
-                )
+                hint = "fix dwd.toml there; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
                 raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
 
 

@@ -17,7 +17,7 @@ RULES = (
         diagnosis="See the findings, their nodes, and the versions that fix them.",
         command="dwctl security advisories status",
         mitigation="Update the component and restart the nodes, or ignore the finding with a reason and a last day.",
-        runbook="docs/how-to/scan-for-vulnerabilities.md",
+        runbook="docs/how-to/vulnerabilities.md#scan-for-vulnerabilities",
     ),
     Rule(
         name="DependencyScanUnknown",
@@ -31,7 +31,7 @@ RULES = (
         diagnosis="Read the doubts of each node.",
         command="dwctl security advisories status",
         mitigation="Give the nodes a fresh database, or mend their way to the sources. They try again by themselves.",
-        runbook="docs/how-to/scan-without-the-internet.md",
+        runbook="docs/how-to/vulnerabilities.md#scan-offline",
     ),
 )
 SECTIONS = {"Dependencies": RULES}

@@ -26,7 +26,7 @@ from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 
 PROVIDER = b"fips"
-HOW_TO = "see docs/how-to/run-in-fips-mode.md, or set crypto.fips = false"
+HOW_TO = "see `dwctl help run-in-fips-mode`, or set crypto.fips = false"
 _FETCHED = (("MD", b"SHA2-256"), ("MAC", b"HMAC"), ("CIPHER", b"AES-256-GCM"), ("RAND", b"CTR-DRBG"))
 _UTF8_POINTER = 6
 _SHA_256_OF_ABC = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"

@@ -49,7 +49,7 @@ def _greet(folder: Path, settings: Settings) -> None:
         f"dwd serves S3 at {endpoint(settings)}, from {folder}\n"
         "\n"
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all is lost.\n"
-        "To keep more copies, add disks or nodes: docs/how-to/start-small-and-grow.md\n"
+        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n"
         "\n"
         "In another terminal:\n"
         f"  . {shell_word(folder / ENV)}\n"

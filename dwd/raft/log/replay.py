@@ -5,7 +5,7 @@ group had when that segment began: a group that still has all of it lost nothing
 same last index and term mean the same entries); one that has not shows a hole. Entries written after a damage are
 never joined to entries from before it: what was lost between may have replaced some of those. A torn batch at the
 very end has no later witness, so its groups stay doubtful until the leader has confirmed them (Doubt.TAIL, durable).
-Source: docs/adr/0005-whom-a-damaged-log-batch-puts-in-doubt.md says why this is safe.
+Source: docs/adr/0005-damaged-raft-log-batches.md says why this is safe.
 Hazard: a group whose every record was lost is not known here at all. Whoever has its database but no log must treat
 the replica as one that lost its vote.
 """

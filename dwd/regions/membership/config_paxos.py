@@ -8,7 +8,7 @@ Invariants:
 * a data-region list is never learnt, accepted or proposed on the word of a witness, and an older one never returns.
 
 Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
-Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-the-charter-is-decided-by-paxos.md.
+Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-federation-configuration-by-paxos.md.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from dwd.pb.admin.v1 import shards_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
-DESIGN = Path(__file__).parents[3] / "docs" / "design" / "sharding.md"
+DESIGN = Path(__file__).parents[3] / "docs" / "design" / "shards.md"
 LOAD = pb.ShardLoad(operations=1_204.2, reads=1_200, writes=4.2, log_bytes=2_048, processor=0.2)
 BUSY = pb.ShardInfo(group=4, start="b/m", leader="n2", voters=["n10", "n2"], objects=1_500, load=LOAD, pressure=1.2)
 

@@ -21,7 +21,7 @@ from rich.console import Console
 from dwctl.live_view import show
 from dwctl.output import Output
 from dwctl.tables import Column, laid_out, table
-from dwctl.terminal import columns_of
+from dwd.base.terminal import columns_of
 from tests.sampling import examples
 from tests.unit.dwctl.conftest import Node, Ran
 

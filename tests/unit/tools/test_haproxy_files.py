@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from dwctl import manual
 from tests.integration.balancer import FILES
 
-PAGE = FILES.parents[1] / "docs" / "how-to" / "put-behind-a-load-balancer.md"
+PAGE = manual.markdown(manual.link_of("use-a-load-balancer"))
 
 
 @pytest.mark.parametrize("name", ["cluster", "regions"])
 def test_the_page_shows_every_section_of_the_file(name: str) -> None:
     sections = (FILES / f"{name}.cfg").read_text().strip().split("\n\n")
     assert len(sections) >= 3
-    assert [section for section in sections if f"\n{section}\n" not in PAGE.read_text()] == []
+    assert [section for section in sections if f"\n{section}\n" not in PAGE] == []

@@ -15,6 +15,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.escaping import visible
 from dwd.base.instants import parse_since
+from dwd.base.manual import help_command
 from dwd.base.units import counted, format_duration
 
 if TYPE_CHECKING:
@@ -143,7 +144,7 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
         "escalates": _at(found.next_step_unix_ms),
         "dedup key": alert.dedup_key,
         "grouped with": counted(found.grouped_with, "other alert") if found.grouped_with else "",
-        "runbook": rule.runbook,
+        "runbook": help_command(rule.runbook),
         "what helps": alert.command,
     }
     yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)

@@ -10,6 +10,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
+from dwd.base.manual import help_command
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
 
@@ -95,7 +96,7 @@ def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
         "not judged": rule.unjudged,
         "meaning": rule.meaning,
         "impact": rule.impact,
-        "runbook": rule.runbook,
+        "runbook": help_command(rule.runbook),
         "what helps": rule.command,
     }
     lines = [f"{rule.name} ({rule.severity}, {_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]

@@ -11,8 +11,8 @@ import typer
 from dwctl.diagnosis import doctor_page
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
-from dwctl.terminal import width_of
 from dwd.base.exits import Exit
+from dwd.base.terminal import width_of
 
 EXAMPLE = "Example: dwctl doctor; dwctl doctor --skip one-zone --skip plain-http"
 PIPE_COLUMNS = 10_000

@@ -52,10 +52,10 @@ def _overview(client: Client) -> diagnosis_pb2.Overview:
 
 def _print_past(sink: Output, context: str | None, view: View, since: str) -> None:
     from dwctl.commands.features.metrics.verbs import note_unreachable, seconds_since
-    from dwctl.terminal import width_of
     from dwctl.top import past
     from dwctl.top.page import below
     from dwctl.top.panels import as_table
+    from dwd.base.terminal import width_of
 
     seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
     with admin(context) as client:
@@ -69,12 +69,12 @@ def _print_past(sink: Output, context: str | None, view: View, since: str) -> No
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
-    from dwctl.terminal import width_of
     from dwctl.top.head import sentences
     from dwctl.top.live import picture_of
     from dwctl.top.page import still
     from dwctl.top.panels import as_table
     from dwctl.top.rates import Rates
+    from dwd.base.terminal import width_of
 
     rates = Rates()
     with admin(context) as client:

@@ -13,11 +13,11 @@ from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table, when
-from dwctl.terminal import has_colours, width_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
+from dwd.base.terminal import has_colours, width_of
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:

@@ -11,11 +11,11 @@ from dwctl.commands.features.sql.results import Printer, printer_for
 from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
 from dwctl.session import Client
-from dwctl.terminal import columns_of, width_of
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.escaping import visible
 from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
+from dwd.base.terminal import columns_of, width_of
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:

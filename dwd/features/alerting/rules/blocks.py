@@ -34,7 +34,7 @@ RULES = (
         diagnosis="See which devices are down. `dwctl heal list` names the objects.",
         command="dwctl why cluster",
         mitigation="Bring back any of those nodes or disks, and retire none. Otherwise restore the objects.",
-        runbook="docs/how-to/restore.md",
+        runbook="docs/how-to/backups.md#restore-from-a-backup",
         inhibits=tuple(Inhibition(rule=name) for name in ("BlocksDegraded", "BlocksExposed", "RepairsFailing")),
     ),
     Rule(
@@ -49,7 +49,7 @@ RULES = (
         diagnosis="See whether healing goes on or waits for a device. It takes these blocks first.",
         command="dwctl heal status",
         mitigation="Restart no other node. Bring back what is down, or add a node. `dwctl heal pace` speeds it up.",
-        runbook="docs/how-to/replace-a-dead-node.md",
+        runbook="docs/how-to/nodes.md#replace-a-dead-node",
         inhibits=(Inhibition(rule="BlocksDegraded"),),
     ),
     Rule(
@@ -64,7 +64,7 @@ RULES = (
         diagnosis="See how far healing is, and what it waits for.",
         command="dwctl heal status",
         mitigation="Bring back what is down, or add devices on which the fragments can be rebuilt.",
-        runbook="docs/how-to/find-out-why-something-waits.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="RepairsFailing",
@@ -78,7 +78,7 @@ RULES = (
         diagnosis="Read why each repair failed.",
         command="dwctl heal list --state parked",
         mitigation="Remove the cause, then say `dwctl heal retry --all`.",
-        runbook="docs/how-to/find-out-why-something-waits.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="FragmentsCorrupt",
@@ -92,7 +92,7 @@ RULES = (
         diagnosis="See on which device they were found.",
         command="dwctl scrub status",
         mitigation="Scrub that device again. Replace its disk if more are found.",
-        runbook="docs/how-to/scrub.md",
+        runbook="docs/how-to/disks.md#scrub-the-disks",
     ),
     Rule(
         name="WritesWeakened",
@@ -108,6 +108,6 @@ RULES = (
         diagnosis="See which devices are missing.",
         command="dwctl device list",
         mitigation="Bring them back, or choose a profile that fits the cluster.",
-        runbook="docs/how-to/choose-a-profile.md",
+        runbook="docs/how-to/buckets.md#choose-a-profile",
     ),
 )

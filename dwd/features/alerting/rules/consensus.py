@@ -20,7 +20,7 @@ RULES = (
         diagnosis="See which nodes answer, and whether their disks are full.",
         command="dwctl status",
         mitigation="Start the nodes, fix the network or free space. Recover the quorum only if they are lost for good.",
-        runbook="docs/how-to/recover-a-lost-quorum.md",
+        runbook="docs/how-to/quorum.md",
     ),
     Rule(
         name="GroupsWithoutLeader",
@@ -35,7 +35,7 @@ RULES = (
         diagnosis="Find the groups, and which of their voters do not answer.",
         command="dwctl raft status",
         mitigation="Start the missing nodes, or mend the network. Recover the quorum only if they are lost for good.",
-        runbook="docs/how-to/recover-a-lost-quorum.md",
+        runbook="docs/how-to/quorum.md",
         inhibits=(Inhibition(rule="WorkerFailing"),),
     ),
     Rule(
@@ -52,7 +52,7 @@ RULES = (
         diagnosis="See which losses would stop a group.",
         command="dwctl topology tree",
         mitigation="Restart no other node. Bring the missing voters back, or replace their nodes.",
-        runbook="docs/how-to/replace-a-dead-node.md",
+        runbook="docs/how-to/nodes.md#replace-a-dead-node",
     ),
     Rule(
         name="LeaderFlapping",
@@ -70,7 +70,7 @@ RULES = (
         diagnosis="The group's events say who won each election, and why it was held.",
         command="dwctl events --shard {group} --since 30m",
         mitigation="Mend the link or relieve the node. `dwctl failover node` keeps a node from leading meanwhile.",
-        runbook="docs/how-to/find-what-is-slow.md",
+        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="FollowerLagging",
@@ -86,7 +86,7 @@ RULES = (
         diagnosis="Find the group and the member that is behind. Then measure that node's disk and links.",
         command="dwctl raft status",
         mitigation="Mend that disk or link, or move the shard to another node.",
-        runbook="docs/how-to/move-a-shard.md",
+        runbook="docs/how-to/shards.md#move-a-shard",
     ),
     Rule(
         name="LogDiskSlow",
@@ -100,7 +100,7 @@ RULES = (
         diagnosis="Measure the disk, and see what else writes to it.",
         command="dwctl debug perf --node {node} --only disk",
         mitigation="Give `data_dir` a solid-state disk of its own, or replace the disk.",
-        runbook="docs/how-to/find-what-is-slow.md",
+        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ReplicaBroken",
@@ -114,7 +114,7 @@ RULES = (
         diagnosis="See why it stopped, and whether a snapshot is on its way.",
         command="dwctl raft status",
         mitigation="Let a running transfer end. If the disk is at fault, replace it.",
-        runbook="docs/how-to/replace-a-disk.md",
+        runbook="docs/how-to/disks.md#replace-a-disk",
     ),
     Rule(
         name="MetadataRot",
@@ -128,6 +128,6 @@ RULES = (
         diagnosis="See how the group stands. Then check the machine's memory and disk.",
         command="dwctl raft status {group}",
         mitigation="Replace the faulty part. If the group has no other replica, restore a backup.",
-        runbook="docs/how-to/replace-a-disk.md",
+        runbook="docs/how-to/disks.md#replace-a-disk",
     ),
 )

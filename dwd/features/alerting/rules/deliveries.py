@@ -19,7 +19,7 @@ RULES = (
         diagnosis="Read what the channel answered.",
         command="dwctl alert outbox list --channel {channel}",
         mitigation="Mend the channel's key or address. Then retry the deliveries, or drop them.",
-        runbook="docs/how-to/send-alerts-to-a-pager.md",
+        runbook="docs/how-to/alerting.md#send-alerts-to-a-pager",
         group_by=("channel",),
     ),
 )

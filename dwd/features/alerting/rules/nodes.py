@@ -43,7 +43,7 @@ RULES = (
         "would cost.",
         command="dwctl why node/{node}",
         mitigation="Start the daemon again. If the machine is gone for good, replace the node.",
-        runbook="docs/how-to/replace-a-dead-node.md",
+        runbook="docs/how-to/nodes.md#replace-a-dead-node",
         inhibits=(
             *(Inhibition(rule=name, equal=(NODE,)) for name in _OF_THE_NODE),
             *(Inhibition(rule=name) for name in _FOLLOW_FROM_IT),
@@ -63,7 +63,7 @@ RULES = (
         command="dwctl node links",
         mitigation="Mend the cable, route or firewall. For small-packets, give both nodes the MTU of the path. They "
         "return to the direct link by themselves.",
-        runbook="docs/design/routes.md",
+        runbook="docs/design/network.md",
     ),
     Rule(
         name="NodeFull",
@@ -77,7 +77,7 @@ RULES = (
         diagnosis="Ask why, and see what else lies on that file system.",
         command="dwctl why node/{node}",
         mitigation="Free some space or grow the file system. The node goes on by itself.",
-        runbook="docs/how-to/size-a-cluster.md",
+        runbook="docs/how-to/plan.md#size-a-cluster",
         inhibits=(
             Inhibition(rule="HistoryNotKept", equal=(NODE,)),
             Inhibition(rule="WorkerFailing", equal=(NODE,)),
@@ -96,7 +96,7 @@ RULES = (
         diagnosis="Read the node's events, and the last lines of its log before each start.",
         command="dwctl events --node {node} --since 1h",
         mitigation="Mend what the log names. If the kernel ends the daemon, give the machine more memory.",
-        runbook="docs/how-to/collect-a-support-bundle.md",
+        runbook="docs/how-to/troubleshooting.md#collect-a-support-bundle",
     ),
     Rule(
         name="NodeNotReturned",
@@ -113,7 +113,7 @@ RULES = (
         diagnosis="`dwctl failover history` says who failed it over, and why. If that work is done, return it.",
         command="dwctl failover node {node} --return",
         mitigation="Return the node, or put it into maintenance while the work goes on.",
-        runbook="docs/how-to/take-a-node-down-for-maintenance.md",
+        runbook="docs/how-to/nodes.md#take-a-node-down-for-maintenance",
     ),
     Rule(
         name="MetricsMissing",
@@ -127,7 +127,7 @@ RULES = (
         diagnosis="Check the ways between nodes, and the worker `alerts.signals`. In Prometheus, check the targets.",
         command="dwctl doctor",
         mitigation="Open the port, upgrade the node, resume the worker, or add the node to the targets.",
-        runbook="docs/how-to/check-a-set-up.md",
+        runbook="docs/how-to/install.md#check-an-installation",
     ),
     Rule(
         name="HistoryNotKept",
@@ -141,7 +141,7 @@ RULES = (
         diagnosis="The node's log says what the disk answered. Have the disk checked.",
         command="dwctl doctor",
         mitigation="Free space in `data_dir`, or mend its disk. The history goes on by itself.",
-        runbook="docs/how-to/check-a-set-up.md",
+        runbook="docs/how-to/install.md#check-an-installation",
     ),
     Rule(
         name="ClockOff",
@@ -155,7 +155,7 @@ RULES = (
         diagnosis="Ask how far the clock is off, and look at the machine's time service.",
         command="dwctl why node/{node}",
         mitigation="Turn on time synchronisation, as with `timedatectl set-ntp true`. No restart is needed.",
-        runbook="docs/how-to/check-a-set-up.md",
+        runbook="docs/how-to/install.md#check-an-installation",
     ),
     Rule(
         name="VersionMix",
@@ -169,7 +169,7 @@ RULES = (
         diagnosis="Find the nodes that the upgrade left out.",
         command="dwctl upgrade status",
         mitigation="Start or resume the upgrade, or roll it back.",
-        runbook="docs/how-to/upgrade-a-cluster.md",
+        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
     ),
     Rule(
         name="DescriptorsRunningOut",
@@ -189,7 +189,7 @@ RULES = (
         diagnosis="Have the limit checked against the node's settings.",
         command="dwctl doctor",
         mitigation="Raise `LimitNOFILE` in the systemd unit, and restart the node.",
-        runbook="docs/how-to/check-a-set-up.md",
+        runbook="docs/how-to/install.md#check-an-installation",
     ),
     Rule(
         name="EventLoopSlow",
@@ -205,7 +205,7 @@ RULES = (
         diagnosis="See whether the daemon's one core is busy, or whether something else takes the machine.",
         command="dwctl top --filter {node}",
         mitigation="Spread the clients over all nodes, or give the node gateway workers.",
-        runbook="docs/how-to/find-what-is-slow.md",
+        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="GatewayWorkersDying",
@@ -219,7 +219,7 @@ RULES = (
         diagnosis="List the workers, and read in the node's log why each ended.",
         command="dwctl worker gateways",
         mitigation="If the kernel ends them, run fewer or add memory. Otherwise collect a support bundle.",
-        runbook="docs/how-to/many-cores.md",
+        runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
     Rule(
         name="WorkerFailing",
@@ -235,7 +235,7 @@ RULES = (
         diagnosis="Read the worker's last error.",
         command="dwctl worker list --node {node}",
         mitigation="Remove the cause. The worker tries again within a minute.",
-        runbook="docs/how-to/find-out-why-something-waits.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="WorkerPaused",
@@ -249,6 +249,6 @@ RULES = (
         diagnosis="Ask whoever paused it. If the reason is gone, resume it.",
         command="dwctl worker set {worker} --resume --node {node}",
         mitigation="Resume it. A slower pace often serves as well as a pause.",
-        runbook="docs/how-to/check-a-set-up.md",
+        runbook="docs/how-to/install.md#check-an-installation",
     ),
 )

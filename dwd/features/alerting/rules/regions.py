@@ -21,7 +21,7 @@ RULES = (
         diagnosis="See who hears whom.",
         command="dwctl region health",
         mitigation="Mend the link. If the region is down, fail it over with `dwctl failover region`.",
-        runbook="docs/how-to/regions.md",
+        runbook="docs/how-to/regions.md#add-a-region",
         inhibits=(Inhibition(rule="ReplicationLagging", equal=("region",)),),
     ),
     Rule(
@@ -38,7 +38,7 @@ RULES = (
         diagnosis="See which buckets are behind, and whether the link is paused or limited.",
         command="dwctl geo lag",
         mitigation="Resume the region, or give it more bandwidth with `dwctl geo bandwidth`.",
-        runbook="docs/how-to/regions.md",
+        runbook="docs/how-to/regions.md#add-a-region",
     ),
     Rule(
         name="RpoGuardRefusing",
@@ -54,7 +54,7 @@ RULES = (
         diagnosis="See which buckets are behind, and in which region.",
         command="dwctl geo lag",
         mitigation="Mend the link. To accept a greater loss meanwhile, loosen it with `dwctl geo consistency`.",
-        runbook="docs/how-to/regions.md",
+        runbook="docs/how-to/regions.md#add-a-region",
     ),
     Rule(
         name="ReplicationRefused",
@@ -68,7 +68,7 @@ RULES = (
         diagnosis="Read the reasons.",
         command="dwctl geo dead-letters list --region {region}",
         mitigation="Remove the cause there, then say `dwctl geo dead-letters retry`.",
-        runbook="docs/how-to/regions.md",
+        runbook="docs/how-to/regions.md#add-a-region",
     ),
     Rule(
         name="ConflictsWaiting",
@@ -82,7 +82,7 @@ RULES = (
         diagnosis="List the conflicts.",
         command="dwctl geo conflict list",
         mitigation="Decide each with `dwctl geo conflict resolve`, or give the bucket a strategy that decides.",
-        runbook="docs/how-to/regions.md",
+        runbook="docs/how-to/regions.md#add-a-region",
     ),
     Rule(
         name="WebhooksFailing",

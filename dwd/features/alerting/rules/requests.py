@@ -30,7 +30,7 @@ RULES = (
         diagnosis="Ask what is wrong. The node's log has a line with the cause for each such request.",
         command="dwctl why cluster",
         mitigation="Remove the cause. If only this node fails, take it out of the load balancer.",
-        runbook="docs/how-to/find-out-what-happened.md",
+        runbook="docs/how-to/troubleshooting.md#find-out-what-happened",
     ),
     Rule(
         name="RequestsShed",
@@ -44,7 +44,7 @@ RULES = (
         diagnosis="See whether the clients are spread over all nodes, and what requests wait for.",
         command="dwctl top",
         mitigation="Spread the clients, give the node gateway workers, or add nodes.",
-        runbook="docs/how-to/find-what-is-slow.md",
+        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ConnectionsRefused",
@@ -60,7 +60,7 @@ RULES = (
         diagnosis="Compare the limits with the number of clients. Behind a proxy all of them have one address.",
         command="dwctl config show {node}",
         mitigation="Raise the limit, or stop the client that leaves its connections open.",
-        runbook="docs/how-to/put-behind-a-load-balancer.md",
+        runbook="docs/how-to/serve-s3.md#use-a-load-balancer",
     ),
     Rule(
         name="TrafficUnusual",
@@ -76,7 +76,7 @@ RULES = (
         diagnosis="See which operations and nodes differ.",
         command="dwctl top",
         mitigation="Ask the owners of the application. Nothing is to be done if the change is meant.",
-        runbook="docs/how-to/watch-a-cluster.md",
+        runbook="docs/how-to/monitoring.md#watch-a-cluster",
     ),
     Rule(
         name="CommitsUnusuallySlow",
@@ -97,6 +97,6 @@ RULES = (
         diagnosis="Measure the disks and the links, and look for a node that differs from the others.",
         command="dwctl debug perf",
         mitigation="Mend that disk or link, or slow the background work that competes for it.",
-        runbook="docs/how-to/find-what-is-slow.md",
+        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
 )

@@ -39,7 +39,7 @@ RULES = (
         diagnosis="Read why renewing fails.",
         command="dwctl node show {node}",
         mitigation="Remove the cause, such as an `identity_dir` that cannot be written. The node tries again.",
-        runbook="docs/how-to/recover-expired-certificates.md",
+        runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
     ),
     Rule(
         name="CertificateAboutToEnd",
@@ -53,7 +53,7 @@ RULES = (
         diagnosis="Read why renewing fails.",
         command="dwctl node show {node}",
         mitigation="Remove the cause now. After the end, the node's identity has to be recovered by hand.",
-        runbook="docs/how-to/recover-expired-certificates.md",
+        runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
         inhibits=(Inhibition(rule="CertificateEnding", equal=(NODE,)),),
     ),
     Rule(
@@ -68,7 +68,7 @@ RULES = (
         diagnosis="See whether it is the one that signs.",
         command="dwctl cluster authority show",
         mitigation="Rotate the authority. Drop one that signs no more.",
-        runbook="docs/how-to/rotate-the-authority.md",
+        runbook="docs/how-to/certificates.md#rotate-the-certificate-authority",
     ),
     Rule(
         name="OperatorCertificateEnding",
@@ -82,7 +82,7 @@ RULES = (
         diagnosis="See who it is, and whether they still need access.",
         command="dwctl operator show {operator}",
         mitigation="Have them run `dwctl operator renew`, or revoke them.",
-        runbook="docs/how-to/add-an-operator.md",
+        runbook="docs/how-to/access.md#add-an-operator",
     ),
     Rule(
         name="SignInsRefused",
@@ -96,7 +96,7 @@ RULES = (
         diagnosis="See from which addresses they come.",
         command="dwctl security status",
         mitigation="Give the application its new key, or block the address. Rotate keys that may have leaked.",
-        runbook="docs/how-to/rotate-keys.md",
+        runbook="docs/how-to/encryption.md#rotate-keys",
     ),
     Rule(
         name="AttackSeen",
@@ -110,7 +110,7 @@ RULES = (
         diagnosis="See who it was, and what was done about it.",
         command="dwctl security events --detector {detector}",
         mitigation="Replace a key that may have leaked. Unlock an honest client, and put it on the allow-list.",
-        runbook="docs/how-to/answer-an-attack.md",
+        runbook="docs/how-to/attacks.md#respond-to-an-attack",
     ),
     Rule(
         name="DataUnderAttack",
@@ -124,7 +124,7 @@ RULES = (
         diagnosis="See which key it is, and whether it was locked out.",
         command="dwctl security events --detector {detector}",
         mitigation="Disable the key now, for a lockout ends by itself. Then restore what was destroyed.",
-        runbook="docs/how-to/answer-an-attack.md",
+        runbook="docs/how-to/attacks.md#respond-to-an-attack",
     ),
     Rule(
         name="SqlInjectionSeen",
@@ -138,7 +138,7 @@ RULES = (
         diagnosis="See whose queries they are, and whether they were refused.",
         command="dwctl sql history --suspicious",
         mitigation="Have the application send values as parameters. Revoke a key or token that may have leaked.",
-        runbook="docs/how-to/limit-and-watch-queries.md",
+        runbook="docs/how-to/queries.md#limit-and-watch-queries",
     ),
     Rule(
         name="SiemBehind",
@@ -154,6 +154,6 @@ RULES = (
         diagnosis="Read why sending fails.",
         command="dwctl security siem list",
         mitigation="Mend the sink, or add it anew with `--replace`. Remove a sink that is gone for good.",
-        runbook="docs/how-to/send-the-trail-to-a-siem.md",
+        runbook="docs/how-to/audit-log.md#send-the-audit-log-to-a-siem",
     ),
 )

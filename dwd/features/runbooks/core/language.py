@@ -1,4 +1,4 @@
-"""Reads a runbook, and finds everything that is wrong with it before it runs. docs/design/runbooks.md has the language.
+"""Reads a runbook, and finds everything that is wrong with it before it runs. docs/runbooks.md has the language.
 
 Invariant: an expression names only steps that have ended before its own begins. So steps form no cycle, and an
 expression has the same value on whichever node evaluates it, and whenever.

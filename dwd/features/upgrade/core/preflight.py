@@ -278,7 +278,7 @@ def _step(source: Release, target: Release, finalized: Series, follows: str) -> 
         return failed(Check.VERSIONS, [fault], "finish the last upgrade: `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
-    hint = f"upgrade to {between} first and finalise it, or stop the whole cluster (docs/how-to/upgrade-by-hand.md)"
+    hint = f"upgrade to {between} first and finalize it, or see `dwctl help upgrade-by-hand`"
     return failed(Check.VERSIONS, [fault], hint)
 
 

@@ -1,4 +1,4 @@
-"""All migrations of groups, in their order. docs/design/upgrades-migrations.md says how to add one."""
+"""All migrations of groups, in their order. docs/design/migrations.md says how to add one."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The data-region list: the part of the federation config that says who gets objects and accounts.
 
-A witness cannot change it. Source: docs/adr/0051-a-witness-has-no-say-over-the-roster.md.
+A witness cannot change it. Source: docs/design/regions.md.
 """
 
 from __future__ import annotations

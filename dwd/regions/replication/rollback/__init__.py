@@ -1,1 +1,1 @@
-"""Notices that this region runs on old disks, and catches it up. docs/design/old-disks.md gives the reasons."""
+"""Notices that this region runs on old disks, and catches it up. docs/design/regions.md gives the reasons."""

@@ -299,7 +299,7 @@ def test_disk_is_named_once_when_log_and_device_share_it() -> None:
 
 
 def test_design_page_lists_every_check() -> None:
-    page = (Path(__file__).parents[4] / "docs/design/diagnosis.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/design/dwctl.md").read_text()
     assert [check.name for check in CHECKS if f"| `{check.name}` | {check.fault} |" not in page] == []
 
 

@@ -1,4 +1,4 @@
-"""What is concluded from a damaged batch: docs/adr/0005-whom-a-damaged-log-batch-puts-in-doubt.md."""
+"""What is concluded from a damaged batch: docs/adr/0005-damaged-raft-log-batches.md."""
 
 from __future__ import annotations
 

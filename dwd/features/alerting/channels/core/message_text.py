@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from dwd.base.escaping import visible
+from dwd.base.manual import help_command
 from dwd.base.units import counted, format_time
 from dwd.features.alerting.channels.core.notification import Action, AlertLine, Notification
 
@@ -60,7 +61,7 @@ def details(notification: Notification) -> str:
     parts = (
         f"{done} by {notification.by}." if done and notification.by else "",
         notification.text.strip(),
-        f"Runbook: {notification.runbook}" if notification.runbook and not done else "",
+        f"Runbook: {help_command(notification.runbook)}" if notification.runbook and not done else "",
         "\n".join(alert_lines(notification)),
     )
     return "\n\n".join(filter(None, parts))

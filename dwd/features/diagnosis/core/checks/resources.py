@@ -10,7 +10,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 
 NEARLY_ALL = 0.9
 PROCESS_BYTES = 512 * MIB
-"""What a daemon or gateway worker takes at the peaks of docs/design/performance.md, rounded up."""
+"""What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 SWAPPED_BYTES_MAX = 32 * MIB
 DESCRIPTORS_USUAL = 65_536
 """The limit in deploy/systemd/dwd.service."""

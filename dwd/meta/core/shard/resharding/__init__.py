@@ -1,1 +1,1 @@
-"""The state machine's part in splitting and merging shards (docs/design/splits.md)."""
+"""The state machine's part in splitting and merging shards (docs/design/shards.md)."""

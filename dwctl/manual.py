@@ -1,0 +1,95 @@
+"""Finds the text of a topic in the manual. A wheel holds a copy of docs/, so no checkout and no network is needed."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from difflib import get_close_matches
+from functools import cache
+from pathlib import Path
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.manual import help_command
+
+_PACKED = Path(__file__).with_name("docs")
+FOLDER = _PACKED if _PACKED.is_dir() else Path(__file__).parents[1] / "docs"
+_HEADING = re.compile(r"^```.*?^```|^(#+) ([^\n]*)", re.MULTILINE | re.DOTALL)
+_LINK = re.compile(r"!?\[([^\]]*)\]\(([^)\s]+)\)")
+
+
+def link_of(topic: str) -> str:
+    """Returns the page and section of a task, a page's name, or a current or former path. Raises if unknown."""
+    name, _, section = topic.removeprefix("docs/").partition("#")
+    name = name.removesuffix(".md")
+    if (link := _topics().get(name.lower())) is None:
+        meant = get_close_matches(name, _topics(), n=1)
+        hint = f"did you mean `dwctl help {meant[0]}`?" if meant else "`dwctl help topics` lists them"
+        raise InvalidArgument("dwctl.usage", f"there is no command or topic {topic[:60]!r}", hint=hint)
+    page = link.partition("#")[0]
+    return f"{page}#{section}" if section in sections(page) else link
+
+
+def markdown(link: str) -> str:
+    page, _, section = link.partition("#")
+    return sections(page)[section] if section else _text(page)
+
+
+def readable(link: str) -> str:
+    """Returns the text for a terminal, in which a link to another page is the command that shows it."""
+    page = link.partition("#")[0]
+
+    def written(found: re.Match[str]) -> str:
+        path, mark, section = found[2].partition("#")
+        target = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), path)) if path else f"docs/{page}"
+        if ":" in path or not target.endswith(".md"):
+            return f"{found[1]} ({found[2] if ':' in path else target})"
+        return f"{found[1]} (`{help_command(target + mark + section)}`)"
+
+    return _LINK.sub(written, markdown(link)).strip()
+
+
+def sections(page: str) -> dict[str, str]:
+    """Returns the text below each heading, with the heading, by its anchor."""
+    text = _text(page)
+    headings = [one for one in _HEADING.finditer(text) if one[1]]
+    found: dict[str, str] = {}
+    for at, heading in enumerate(headings):
+        end = next((one.start() for one in headings[at + 1 :] if len(one[1]) <= len(heading[1])), len(text))
+        found.setdefault(re.sub(r"[^\w -]", "", heading[2].lower()).replace(" ", "-"), text[heading.start() : end])
+    return found
+
+
+def contents() -> Iterator[tuple[str, str, list[str]]]:
+    """Yields the topic and the title of each page but the decisions, and the tasks that a how-to page has."""
+    for page in _pages():
+        if not page.startswith("adr/"):
+            topic = help_command(f"docs/{page}").split()[-1]
+            yield topic, _text(page).partition("\n")[0].removeprefix("# "), _tasks(page)
+
+
+def _tasks(page: str) -> list[str]:
+    is_how_to = page.startswith("how-to/")
+    return [anchor for anchor, text in sections(page).items() if text.startswith("## ")] if is_how_to else []
+
+
+@cache
+def _topics() -> dict[str, str]:
+    """A short name that several pages share belongs to a task first, then to the first of `_pages`."""
+    former = dict(line.split() for line in _text("redirects.txt").splitlines() if not line.startswith("#"))
+    paths = {page: page for page in _pages()}
+    topics: dict[str, str] = {}
+    for page in _pages():
+        topics |= {task: f"{page}#{task}" for task in _tasks(page) if task not in topics}
+    for path, link in (*paths.items(), *former.items()):
+        topics.setdefault(Path(path).stem.lower(), link)
+    return topics | {path.removesuffix(".md").lower(): link for path, link in (former | paths).items()}
+
+
+def _pages() -> list[str]:
+    patterns = ("how-to/*.md", "*.md", "design/*.md", "adr/*.md")
+    return [path.relative_to(FOLDER).as_posix() for one in patterns for path in sorted(FOLDER.glob(one))]
+
+
+def _text(page: str) -> str:
+    return (FOLDER / page).read_text(encoding="utf-8")

@@ -1,0 +1,128 @@
+"""Describes a command of `dwd` or `dwctl`. `--help`, the man pages and docs/commands.md are rendered from this.
+
+The classes of commands are private to typer, so they are `Any` here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from dwd.base.frozen import frozen
+
+COMMON = ("--context", "--json", "--output", "--quiet")
+"""The options that nearly every verb has. Pages show them apart from the verb's own."""
+HELP = ("--help", "-h")
+_EXAMPLE = "Example: "
+
+Rows = tuple[tuple[str, str], ...]
+"""Terms with their explanations."""
+
+
+@frozen
+class Page:
+    """The facts about one noun or verb."""
+
+    name: str
+    summary: str
+    usage: str
+    paragraphs: tuple[str, ...]
+    commands: Rows
+    groups: Mapping[str, Sequence[str]]
+    """The names of the commands, by the heading that they are listed under."""
+    arguments: Rows
+    options: Rows
+    common: Rows
+    examples: tuple[str, ...]
+    closing: str
+
+    @property
+    def sections(self) -> list[tuple[str, Rows]]:
+        left = dict(self.commands)
+        parts = {title: tuple((name, left.pop(name)) for name in names) for title, names in self.groups.items()}
+        parts |= {"Commands": tuple(left.items()), "Arguments": self.arguments}
+        parts |= {"Options": self.options, "Common options": self.common}
+        return [(title, rows) for title, rows in parts.items() if rows]
+
+
+def page_of(name: str, command: Any) -> Page:
+    """Returns the page of a command whose whole name is like "dwctl bucket create".
+
+    A command may give `Page.groups` as the "obj" of its context settings.
+    """
+    shown = [one for one in command.params if not one.hidden]
+    arguments = [one for one in shown if one.param_type_name == "argument"]
+    options = [one for one in shown if one.param_type_name == "option"]
+    needed = [_option(one) for one in options if one.required]
+    usage = [name, *map(_argument, arguments), *needed, "[OPTIONS]"] if is_verb(command) else [name, "COMMAND"]
+    epilog = command.epilog or ""
+    return Page(
+        name=name,
+        summary=summary(command),
+        usage=" ".join(usage),
+        paragraphs=tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n") if part),
+        commands=tuple((word, summary(inner)) for word, inner in below(command).items()),
+        groups=command.context_settings.get("obj", {}),
+        arguments=tuple((_argument(one).strip("[]"), _explained(one)) for one in arguments),
+        options=tuple((_option(one), _explained(one)) for one in options if one.opts[0] not in COMMON),
+        common=tuple((_option(one), _explained(one)) for one in options if one.opts[0] in COMMON),
+        examples=tuple(re.split(r"; (?=dwctl |dwd |eval )", epilog[len(_EXAMPLE) :])) if _EXAMPLE in epilog else (),
+        closing="" if _EXAMPLE in epilog else epilog,
+    )
+
+
+def below(command: Any) -> dict[str, Any]:
+    return {name: inner for name, inner in getattr(command, "commands", {}).items() if not inner.hidden}
+
+
+def is_verb(command: Any) -> bool:
+    """Whether the command does something. A noun may, when no verb follows it."""
+    return not hasattr(command, "commands") or bool(command.invoke_without_command)
+
+
+def asks_for_help(command: Any, words: Sequence[str]) -> bool:
+    """Returns whether -h or --help appears as an option, and not as the value of one."""
+    valued = {name for one in command.params if not getattr(one, "is_flag", True) for name in one.opts}
+    remaining = iter(words)
+    for word in remaining:
+        if word in {*HELP, "--"}:
+            return word in HELP
+        if word in valued:
+            next(remaining, None)
+    return False
+
+
+def summary(command: Any) -> str:
+    """Returns the first sentence of a command's help."""
+    paragraph = " ".join((command.help or "").partition("\n\n")[0].split())
+    return re.split(r"(?<=[^.]\.) (?=[A-Z`-])", paragraph, maxsplit=1)[0]
+
+
+def choices(parameter: Any) -> list[str]:
+    return [str(getattr(one, "value", one)) for one in parameter.type_descriptor.choices or ()]
+
+
+def _argument(parameter: Any) -> str:
+    name = (parameter.metavar or "|".join(choices(parameter)) or parameter.name.upper()).strip("_")
+    name = re.sub(r"^\[(.*)\]|\.\.\.$", r"\1", name) + ("..." if parameter.nargs == -1 else "")
+    return name if parameter.required else f"[{name}]"
+
+
+def _option(parameter: Any) -> str:
+    names = ", ".join((*parameter.opts, *parameter.secondary_opts))
+    if parameter.is_flag:
+        return names
+    descriptor = parameter.type_descriptor
+    kind = "PATH" if descriptor.is_path else "N" if descriptor.annotation in {int, float} else "TEXT"
+    return f"{names} {parameter.metavar or '|'.join(choices(parameter)) or kind}"
+
+
+def _explained(parameter: Any) -> str:
+    default = getattr(parameter.default, "value", parameter.default)
+    text = " ".join((parameter.help or "").split())
+    if default is True and parameter.secondary_opts:
+        default = parameter.opts[0]
+    if isinstance(default, bool) or not default or "default" in text.lower():
+        return text
+    return f"{text} Default: {default}."

@@ -1,0 +1,57 @@
+"""What a terminal can show: its width, colours, and how many columns a text takes.
+
+Source: no-color.org for NO_COLOR; ECMA-48, section 8.3.117, for the codes of colours.
+"""
+
+from __future__ import annotations
+
+import os
+from textwrap import wrap
+from typing import TextIO
+
+COLUMNS_UNKNOWN = 80
+"""This width holds for pipes, and for terminals that do not tell their size."""
+COLUMNS_MIN = 20
+"""On a terminal that is narrower, lines break anywhere."""
+_CODES = {"bold": "1", "dim": "2", "reverse": "7"}
+_CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": "36"}
+
+
+def width_of(stream: TextIO) -> int:
+    """Returns the columns of now, so that output follows a terminal that is resized. $COLUMNS overrides them."""
+    last_note = os.environ.get("COLUMNS", "")
+    if last_note.isdecimal():
+        return max(COLUMNS_MIN, int(last_note))
+    columns = os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
+    return max(COLUMNS_MIN, columns or COLUMNS_UNKNOWN)
+
+
+def has_colours(stream: TextIO) -> bool:
+    return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+
+
+def styled(text: str, style: str) -> str:
+    """Returns the text between the codes of a style like "bold green"."""
+    if not style or not text:
+        return text
+    return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m"
+
+
+def columns_of(text: str) -> int:
+    """Returns how many columns the text takes. A Chinese character takes two."""
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len  # noqa: PLC0415 - rich is slow to import
+
+    return cell_len(text)
+
+
+def folded(text: str, width: int) -> list[str]:
+    """Returns the text in lines of at most `width` columns. A word is broken only if no line holds it."""
+    if columns_of(text) <= width:
+        return [text]
+    if text.isascii():
+        return wrap(text, width, break_on_hyphens=False)
+    from rich.cells import chop_cells  # noqa: PLC0415 - rich is slow to import
+
+    return chop_cells(text, width)
