@@ -1396,7 +1396,18 @@ round(i / 3.0 * 3, 2), i / 3.0 * 3 > 1, (i / 3.0 * 3)::int
 i / 3.0 * 2 = i * 2 / 3.0 -- refused
 (i / 3.0 * 3)::numeric = i -- refused
 i / 3.0 * 3 in (select i from t) -- refused
-i / 3.0 * 3 - i -- refused
+i / 3.0 * 3 - i > 0 -- refused
+width_bucket(i / 3.0 * 3, 0, 14, 2) -- refused
+floor((100 / 3.0 - 33) * 3) -- refused
+extract(epoch from coalesce(d, 'infinity')) -- refused
+ceil(i / 3.0 * 3 * f), floor((i / 3.0 * 3)::float8), i / 3.0 * 3 > 2::float8
+round(n / 3, id), round(1.005 / 1 * 1, least(id, 2))
+avg(n / 4 * 100) over (order by id), sum(n / 3) over (order by id) / sum(n / 3) over () * 100 <= 100
+select sum(n * (1 - i / 100.0)), round(avg(extract(epoch from tz - ts) / 3600), 2), sum(b / 1024.0 / 1024), sum(power(n, 2)) from t
+select o, sum(n / 4) / sum(sum(n / 4)) over (), avg(sum(n) / count(*)) over (order by o) from t group by o order by o
+select round((avg(a) / avg(b) - 1) * 100, 2), round(100 - (100.0 / 3 + 200.0 / 3), 2) from (values (1, 1), (2, 2), (4, 4)) y(a, b)
+select x.id, y.id from t x join t y on x.n / 7 * 100 <= y.n / 7 * 100 order by 1, 2
+select distinct n / 4 * 100 from t order by n / 4 * 100
 i / 3.0 - i / 3.0
 power(1.1, 2) = 1.21, floor(log(10, 1000.0)), round(power(1.05, 2), 3)
 (n / 0.5) % 2, mod(floor(n / 4), 2), extract(epoch from ts) % 60

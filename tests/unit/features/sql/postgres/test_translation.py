@@ -31,6 +31,8 @@ ANSWERS = {
     "29 / 100.0 * 100 >= 29": "t",
     "round((1.0005 / 1 - 1) * 100, 1)": "0.1",
     "(select sum(v / 10) = 100 from (select 1.0 v from generate_series(1, 1000)) x)": "t",
+    "(select sum(n * (1 - i / 100.0)) from t)": "1211.8193",
+    "ceil((i / 3.0 * 3)::float8)": "7",
     "floor(n / 4) * 2.5 || ''": "0.0",
     "('[-0.0, ' || id || ']')::jsonb": "[0.0, 1]",
     "n = '2.501'": "f",

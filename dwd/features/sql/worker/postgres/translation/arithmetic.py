@@ -9,7 +9,7 @@ from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import computed, decided, is_whole
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
@@ -17,6 +17,9 @@ _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
 """PostgreSQL computes with these in decimal digits."""
 _OPERATORS = frozenset("+-*/")
+_BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
+    WHEN $1 + $2 + $3 + $4 IS NOT NULL
+    THEN least(greatest(floor(($1 - $2) * $4 / ($3 - $2)), -1), $4)::INT + 1 END"""
 _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
     ELSE $1::DECIMAL(28, 9) END"""
@@ -25,6 +28,8 @@ _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
 def _widened(context: Context, given: list[Node]) -> list[Node]:
     """PostgreSQL computes in double precision where a `real` meets another type of number."""
     kinds = [context.kind(one) for one in given]
+    if not {"float", "real"}.isdisjoint(kinds):
+        given = [as_float(context, one) for one in given]
     if {"int", "decimal"}.isdisjoint(kinds):
         return given
     return [cast(one, "DOUBLE") if kind == "real" else one for one, kind in zip(given, kinds, strict=True)]
@@ -99,6 +104,10 @@ def _to_whole(context: Context, value: Node) -> Node:
 
 def _to_digits(context: Context, value: Node, digits: Node) -> Node:
     name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
+    if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
+        unit = fill("pow(10, $1)", digits) | {"bound_type": "DOUBLE"}
+        units = decided(context, computed(context, "*", value, unit), 0, to_nearest=name == "round")
+        return as_kind("numeric", fill("$1 / $2", call(name, units), unit))
     if context.kind(value) == "numeric":
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
         known = max(-FREE_SCALE, min(known, FREE_SCALE))
@@ -131,7 +140,5 @@ RULES: Rules = {
     "round trunc(int|decimal|numeric, _)": _to_digits,
     "^ pow power(_, _)": _finite,
     "exp(_)": _finite,
-    "width_bucket(_, _, _, _)": template("""CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
-        WHEN $1 + $2 + $3 + $4 IS NOT NULL
-        THEN least(greatest(floor(($1 - $2) * $4 / ($3 - $2)), -1), $4)::INT + 1 END"""),
+    "width_bucket(_, _, _, _)": lambda context, value, *rest: fill(_BUCKET, as_key(context, value), *rest),
 }

@@ -8,7 +8,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, typed
-from dwd.features.sql.worker.postgres.translation.numerics import distinct_from_short, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import as_key, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
@@ -17,7 +17,7 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, fill, lit
 def subquery(context: Context, node: Node) -> Node | None:
     _quantified(context, node)
     is_inexact = "child" in node and may_be_inexact(context, node["child"])
-    return node | {"child": distinct_from_short(node["child"])} if is_inexact else None
+    return node | {"child": as_key(context, node["child"])} if is_inexact else None
 
 
 def _quantified(context: Context, node: Node) -> None:

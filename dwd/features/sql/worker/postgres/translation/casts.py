@@ -10,7 +10,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
-from dwd.features.sql.worker.postgres.translation.numerics import decided
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, decided
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
 
@@ -113,6 +113,7 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
 
 def _to_float(context: Context, child: Node, target: str) -> Node:
     """DuckDB gives zero or infinity for a number that is out of range."""
+    child = as_float(context, child)
     value, text = cast(child, target), context.text(child)
     if text is None:
         is_safe = context.kind(child) != "text" and (context.type_of(child), target) != ("DOUBLE", "FLOAT")

@@ -16,6 +16,8 @@ _HOURS_EAST = {"WET": 0, "BST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "MS
 _HOURS_EAST |= {"EST": -5, "EDT": -4, "CST": -6, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7}
 _FULL_NAME: LiteralString = """CASE WHEN NOT regexp_matches($1, '(?i)/|^(UTC|GMT)$')
     THEN error('a computed time zone needs a full name, such as Europe/Berlin') ELSE $1 END"""
+_EPOCH: LiteralString = """CASE WHEN isinf($1) THEN '#range: an infinite time has no epoch'::BIGINT
+    ELSE epoch_us($1) END * 0.000001"""
 _NUMBERS = {"YYYY": "%Y", "IYYY": "%G", "YY": "%y", "MM": "%m", "DDD": "%j", "DD": "%d", "IW": "%V", "ID": "%u"}
 _NUMBERS |= {"HH24": "%H", "HH12": "%I", "HH": "%I", "MI": "%M", "SS": "%S", "MS": "%g", "US": "%f"}
 _CODES = _NUMBERS | {"MONTH": "%B", "MON": "%b", "DAY": "%A", "DY": "%a", "AM": "%p", "PM": "%p"}
@@ -40,7 +42,7 @@ def _part(context: Context, field: Node, value: Node) -> Node | None:
         return fill("microsecond($1) * 0.001" if is_extract else "microsecond($1) / 1e3", value)
     if name == "epoch" and is_extract:
         kind = context.kind(value)
-        seconds = fill("epoch_us($1) * 0.000001", value) if kind.startswith("timestamp") else context.node
+        seconds = fill(_EPOCH, value) if kind.startswith(("timestamp", "date")) else context.node
         return cast(seconds, "DECIMAL(18,0)" if kind == "date" else "DECIMAL(18,6)")
     if name in {"epoch", "julian"}:
         return as_kind("numeric", context.node) if is_extract else None
