@@ -27,7 +27,7 @@ async def change(
     """
     name = command.name if isinstance(command, SetBucketAtRest) else command.bucket
     if not steps.holders(name):
-        raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+        raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     changed = await steps.control(command, deadline=deadline)
     if tell:  # only this is repeated after a split: a conditional command would meet its own change
         await tell_shards(steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.count), deadline=deadline)

@@ -175,7 +175,7 @@ class MetaClient:
         if isinstance(query, _KEYED_QUERIES):
             return await self.read_key(query.bucket, query.key, query, deadline=deadline)
         if isinstance(query, ShardQuery):
-            raise InvariantViolation(f"{type(query).__name__} has no key: ask a group")
+            raise InvariantViolation(f"{type(query).__name__} has no key; send it to a specific group")
         return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)
 
     async def read_key(self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
@@ -193,7 +193,11 @@ class MetaClient:
                 return answer
             with suppress(NotFound):  # the object was replaced between the two answers
                 return await self._completed(answer, foreign, deadline)
-        raise Unavailable("meta.foreign_blocks", "another shard does not know blocks of the object", hint="try again")
+        raise Unavailable(
+            "meta.foreign_blocks",
+            "some blocks of the object are missing from the shard that owns them",
+            hint="try again",
+        )
 
     async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Answers from this node's replica however old it is, or as `read_group` does where there is no sound one."""

@@ -208,7 +208,9 @@ def _enum(kind: type[IntEnum]) -> Convert:
         try:
             return kind(value)
         except ValueError as error:
-            raise VersionRefused("meta.enum_unknown", f"{value} is no {kind.__name__} this daemon knows") from error
+            raise VersionRefused(
+                "meta.enum_unknown", f"{value} is not a {kind.__name__} value known to this daemon"
+            ) from error
 
     return convert
 
@@ -237,7 +239,7 @@ class _Union:
     def encode(self, value: Any, **others: Any) -> bytes:
         case = self.case_of.get(type(value))
         if case is None:
-            raise InvariantViolation(f"{type(value).__name__} is no {self._oneof}")
+            raise InvariantViolation(f"{type(value).__name__} is not a valid {self._oneof}")
         wire = plan_of(type(value)).to_wire(value)
         return self._message(**others, **{case: wire}).SerializeToString()
 
@@ -247,10 +249,10 @@ class _Union:
         try:
             message.ParseFromString(encoded)
         except DecodeError as error:
-            raise Corrupt("meta.message_malformed", f"bytes are no {self._oneof}") from error
+            raise Corrupt("meta.message_malformed", f"cannot decode the {self._oneof}") from error
         case = message.WhichOneof(self._oneof)
         if case is None:
-            raise VersionRefused("meta.unknown_kind", f"a {self._oneof} this daemon does not know")
+            raise VersionRefused("meta.unknown_kind", f"this daemon does not support this type of {self._oneof}")
         return message, plan_of(self._kind_of[case]).from_wire(getattr(message, case))
 
 
@@ -321,7 +323,7 @@ def encode_envelope(envelope: Envelope) -> bytes:
         origin=None if envelope.origin is None else _origins.to_wire(envelope.origin),
     )
     if len(encoded) > COMMAND_BYTES_MAX:
-        raise InvariantViolation(f"a {type(envelope.command).__name__} of {len(encoded)} bytes")
+        raise InvariantViolation(f"{type(envelope.command).__name__} is too large ({len(encoded)} bytes)")
     return encoded
 
 
@@ -372,5 +374,5 @@ def decode_value(kind: type[V], encoded: bytes) -> V:
     try:
         found: V = plan.from_wire(plan.message.FromString(encoded))
     except DecodeError as error:
-        raise Corrupt("meta.message_malformed", f"bytes are no {kind.__name__}") from error
+        raise Corrupt("meta.message_malformed", f"cannot decode the {kind.__name__}") from error
     return found

@@ -65,7 +65,7 @@ async def delete_bucket(
     Unavailable while this node knows of no shard: a bucket that is looked for nowhere would be found empty.
     """
     if not steps.holders(name):
-        raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+        raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     if not begun_under:
         await _refuse_early(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
@@ -99,7 +99,7 @@ async def _deleting(steps: Steps, name: str, epoch: int, deadline: float) -> Buc
     """Returns None if somebody else has finished this deletion. Raises Conflict if the bucket is in use again."""
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is not None and row.epoch != epoch:
-        raise Conflict("meta.bucket_not_deleting", f"bucket {name} changed meanwhile", epoch=row.epoch)
+        raise Conflict("meta.bucket_not_deleting", f"bucket {name} was modified concurrently", epoch=row.epoch)
     return row
 
 
@@ -120,8 +120,8 @@ def _refusal(name: str, sealed: list[Receipt]) -> Conflict | Unavailable | None:
     if any(receipt.existed for receipt in sealed):
         return Conflict(
             "objects.bucket_not_empty",
-            f"bucket {name} is not empty: it keeps writes that lost against those of another region",
-            hint=f"an operator gives them up with `dwctl geo conflict resolve {name} --all --keep current`",
+            f"bucket {name} is not empty: it has unresolved conflicts with writes from another region",
+            hint=f"ask an operator to discard them with `dwctl geo conflict resolve {name} --all --keep current`",
         )
     return _not_sent(name) if any(receipt.more for receipt in sealed) else None
 
@@ -129,15 +129,15 @@ def _refusal(name: str, sealed: list[Receipt]) -> Conflict | Unavailable | None:
 def _not_sent(name: str) -> Unavailable:
     return Unavailable(
         "geo.deletions_unsent",
-        f"another region has not heard yet that the objects of bucket {name} were deleted",
-        hint="try again once `dwctl geo lag` shows nothing for it",
+        f"deletions in bucket {name} have not been replicated to every region yet",
+        hint="retry when `dwctl geo lag` shows no lag for the bucket",
     )
 
 
 def _not_empty(name: str, objects: int) -> Conflict:
     return Conflict(
         "objects.bucket_not_empty",
-        f"bucket {name} is not empty: it holds {objects} objects",
+        f"bucket {name} is not empty: it contains {objects} objects",
         hint=f"delete its objects first: `dwctl bucket empty {name}`",
         objects=objects,
     )

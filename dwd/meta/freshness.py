@@ -38,7 +38,10 @@ LED_WAIT_SECONDS = 15.0
 START_SECONDS = 5.0
 """How long after the listeners open callers wait for the first confirmation, while other nodes reconnect."""
 STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
-HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
+HINT = (
+    "use another node and run `dwctl why cluster`; if most voters are permanently lost, run `dwctl cluster "
+    "recover plan`"
+)
 
 
 class Freshness:
@@ -139,22 +142,22 @@ class Freshness:
         return True
 
     def _reason(self) -> str:
-        what = "this node's copy of control"
+        what = "this node's control group replica"
         try:
             status = self._host.status(CONTROL_GROUP)
         except NotFound:
-            return f"{what} is not here yet"
+            return f"{what} does not exist yet"
         if status.quarantined is not None:
             return f"{what} is quarantined and being replaced: {status.quarantined}"
         if status.failed is not None:
             return f"{what} stopped: {status.failed.message}"
-        return f"{what} is too old to go by: {self._cause(status)}"
+        return f"{what} is stale: {self._cause(status)}"
 
     def _cause(self, status: GroupStatus) -> str:
         if status.hindered:
-            return f"nothing can be applied ({status.hindered})"
+            return f"log entries cannot be applied ({status.hindered})"
         age = self.age_seconds()
-        known = "since it started" if age is None else f"for {age:.0f} s"
+        known = "since this node started" if age is None else f"for {age:.0f} s"
         if not status.leader_node:
-            return f"control has had no leader that answers {known}"
+            return f"the control group has had no reachable leader {known}"
         return f"no quorum has confirmed it {known}"

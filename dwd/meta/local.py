@@ -59,7 +59,7 @@ class LocalGroups:
         except NotFound as error:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group) from error
         if not isinstance(applied.result, Receipt | Exception):
-            raise InvariantViolation("a command must come to a receipt or an error", group=group)
+            raise InvariantViolation("a command must produce a receipt or an error", group=group)
         outcome: Any = applied.result
         found: Outcome = outcome
         return found

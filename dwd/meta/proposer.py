@@ -21,6 +21,7 @@ from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import WINDOW_MAX
 from dwd.meta.core.shard.resharding.bounds import closed
+from dwd.meta.core.stored_texts import reworded_error
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
 
@@ -43,7 +44,7 @@ class _Session:
 
     def begin(self) -> int:
         if len(self._in_flight) >= IN_FLIGHT_MAX or self._next >= self.lowest() + IN_FLIGHT_MAX:
-            raise Busy("meta.in_flight", f"{IN_FLIGHT_MAX} commands wait for an answer")
+            raise Busy("meta.in_flight", f"too many pending commands (limit: {IN_FLIGHT_MAX})")
         sequence = self._next
         self._next += 1
         self._in_flight[sequence] = None
@@ -117,14 +118,14 @@ class Proposer:
                 raise _own(outcome)
             self._forget(group, session)
             if ambiguous:
-                raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was on its way")
-        raise Busy("meta.sessions", "the group forgets sessions faster than they are used")
+                raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was in flight")
+        raise Busy("meta.sessions", "the group evicts sessions before they can be used")
 
     async def _ask_children(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
     ) -> Outcome:
         """Sends the same envelope on. Raises OutcomeUnknown for every failure: the command may have taken effect."""
-        unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was on its way")
+        unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was in flight")
         try:
             while owner is not None:
                 await self._router.outlive(group, deadline=deadline)
@@ -145,7 +146,7 @@ class Proposer:
             async with asyncio.timeout(max(0.0, deadline - self._clock.monotonic())):
                 _ = await lock.acquire()
         except TimeoutError as error:
-            raise DeadlineExceeded("meta.no_session", f"group {group} gave this node no session in time") from error
+            raise DeadlineExceeded("meta.no_session", f"timed out opening a session with group {group}") from error
         try:
             known = self._sessions.get(group)
             if known is not None:
@@ -175,7 +176,7 @@ class Proposer:
             if outcome.code != STALE or not isinstance(found, int):
                 raise _own(outcome)
             known = found
-        raise Busy("meta.sessions", "the group forgets sessions faster than they are registered")
+        raise Busy("meta.sessions", "the group evicts sessions faster than they can be registered")
 
     def _forget(self, group: GroupId, session: _Session) -> None:
         if self._sessions.get(group) is session:
@@ -184,4 +185,4 @@ class Proposer:
 
 def _own(error: DwError) -> DwError:
     """An outcome may be shared by several callers; each raises its own."""
-    return type(error)(error.code, error.message, hint=error.hint, **error.fields)
+    return reworded_error(error)

@@ -184,7 +184,7 @@ async def until_uncontended(
         except Conflict as error:
             if error.code != conflict:
                 raise
-    raise busy or Busy("meta.record_contended", f"others keep changing {path}", hint="try again")
+    raise busy or Busy("meta.record_contended", f"too many concurrent changes to {path}", hint="try again")
 
 
 def numbered(number: int) -> str:

@@ -139,8 +139,8 @@ class Router:
             if self._clock.monotonic() + PAUSE_SECONDS_MIN >= min(deadline, self._leaves_at):
                 raise Unavailable(
                     "meta.resharding",
-                    f"shard {group} is being split or merged, and the new shards do not serve yet",
-                    hint="try again; `dwctl job list` says what the job waits for",
+                    f"shard {group} is being split or merged, and the new shards are not ready yet",
+                    hint="try again; run `dwctl job list` to see what the job is waiting for",
                     group=group,
                 )
             await asyncio.sleep(PAUSE_SECONDS_MIN)
@@ -209,14 +209,15 @@ class Router:
         if self._clock.monotonic() + pause >= min(deadline, self._leaves_at):
             if ambiguous:
                 raise OutcomeUnknown(
-                    "meta.outcome_unknown", f"group {group} gave no answer in time; the command may still take effect"
+                    "meta.outcome_unknown", f"group {group} did not respond in time; the command may still take effect"
                 ) from attempts.error
             raise Unavailable(
                 "meta.unavailable",
-                f"group {group} has no leader that could be reached in time",
+                f"timed out trying to reach a leader of group {group}",
                 group=group,
-                hint="start the nodes that do not answer; with a majority of its voters gone for good: "
-                "dwctl cluster recover plan",
+                hint=(
+                    "start the unreachable nodes; if most voters are permanently lost, run `dwctl cluster recover plan`"
+                ),
             ) from attempts.error
         attempts.hinted.clear()
         await asyncio.sleep(pause)

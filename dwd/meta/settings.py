@@ -7,6 +7,6 @@ VERSION_MAX = Setting(
     name="version_max",
     kind=OrWord(Whole(least=0, most=1_000), "none"),
     default=None,
-    affects="The active version does not rise past this one. An upgrade that would pass it cannot be finalised.",
+    affects="Upper limit for the active version. An upgrade beyond this version cannot be finalized.",
     portable=False,
 )

@@ -20,7 +20,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 ROT = counter(
     "dwd.meta.rot",
-    "Scans that found other rows than were written",
+    "Scans that found corrupt metadata rows",
     "{scan}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
@@ -82,7 +82,7 @@ class StateChecker:
             self.to_rescan.add(group)
             self.scan_first.add(group)
         if group not in self._suspicions and group in self._host.groups():
-            _log.warning("a replica is suspected", group=group, suspect=hex_id(replica), reason=reason[:200])
+            _log.warning("replica may have diverged", group=group, suspect=hex_id(replica), reason=reason[:200])
             self._suspicions.add(group)
 
     def take_suspicion(self, group: GroupId) -> bool:
@@ -102,7 +102,7 @@ class StateChecker:
             return
         ROT.add(1, group=group)
         if self.rot_of(group) is None:
-            _log.error("a scan found other rows than were written", group=group, replica=replica, found=found)
+            _log.error("scan found corrupt metadata rows", group=group, replica=replica, found=found)
             self._tell_wrong(group, found)
         self._rot[group] = (replica, found)
 
@@ -126,4 +126,4 @@ class StateChecker:
 
     def _require(self, group: GroupId, replica: ReplicaId) -> None:
         if self._host.status(group).replica != replica:
-            raise NotFound("meta.no_such_replica", "another replica of the group lives here now", group=group)
+            raise NotFound("meta.no_such_replica", "this node now has a different replica of the group", group=group)

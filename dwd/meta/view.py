@@ -301,7 +301,7 @@ class ControlView:
         """
         ranges = self.topology().shard_map.ranges
         if not ranges:
-            raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+            raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
         return ranges
 
     def live_jobs(self) -> tuple[JobRow, ...]:

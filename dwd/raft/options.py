@@ -63,7 +63,7 @@ class HostOptions:
 
     def __post_init__(self) -> None:
         if self.trailing_entries >= self.compaction_entries or self.trailing_bytes >= self.compaction_bytes:
-            raise InvariantViolation("what compaction leaves must be less than what starts it")
+            raise InvariantViolation("the amount kept after compaction must be below the compaction threshold")
         if min(self.tick_ms, self.election_ticks, self.proposals_max, self.reads_max, self.writes_in_flight) < 1:
             raise InvariantViolation("host options must be positive")
 

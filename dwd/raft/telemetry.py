@@ -4,7 +4,7 @@ from dwd.runtime.observability.metrics import Audience, counter, gauge, histogra
 
 PROPOSALS = counter(
     "dwd.raft.proposals",
-    "Commands handed to the core by this node",
+    "Commands proposed by this node",
     "{proposal}",
     labels=("group",),
     needed_by=Audience.PLANNERS,
@@ -18,93 +18,99 @@ APPLY_BATCH = histogram(
     needed_by=Audience.DEVELOPERS,
 )
 APPLY_SECONDS = histogram(
-    "dwd.raft.apply_seconds", "One batch applied", "s", labels=("group",), needed_by=Audience.DEVELOPERS
+    "dwd.raft.apply_seconds", "Time to apply one batch", "s", labels=("group",), needed_by=Audience.DEVELOPERS
 )
 PERSIST_SECONDS = histogram(
-    "dwd.raft.persist_seconds", "One write of the log until it is durable, all groups", "s", needed_by=Audience.ON_CALL
+    "dwd.raft.persist_seconds", "Time to write and sync the Raft log, all groups", "s", needed_by=Audience.ON_CALL
 )
 LEADER_CHANGES = counter(
     "dwd.raft.leader_changes",
-    "Changes of a group's leader seen here",
+    "Leader changes seen by this node",
     "{change}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
 )
 LOOP_LAG_SECONDS = histogram(
-    "dwd.raft.loop_lag_seconds", "How late a tick of the loop came", "s", needed_by=Audience.DEVELOPERS
+    "dwd.raft.loop_lag_seconds", "Delay of Raft loop ticks", "s", needed_by=Audience.DEVELOPERS
 )
 SNAPSHOT_BYTES = counter(
-    "dwd.raft.snapshot_bytes", "Bytes of snapshots moved", "By", labels=("direction",), needed_by=Audience.PLANNERS
+    "dwd.raft.snapshot_bytes", "Snapshot bytes transferred", "By", labels=("direction",), needed_by=Audience.PLANNERS
 )
 REFUSED = counter(
     "dwd.raft.refused",
-    "Raft messages that were not looked at, by reason",
+    "Raft messages rejected, by reason",
     "{message}",
     labels=("reason",),
     needed_by=Audience.ON_CALL,
 )
 HIBERNATIONS = counter(
     "dwd.raft.hibernations",
-    "Groups that began to rest here, or to work again",
+    "Groups that entered or left hibernation on this node",
     "{group}",
     labels=("to",),
     needed_by=Audience.DEVELOPERS,
 )
 DISK_SLOW = gauge(
     "dwd.raft.disk_slow",
-    "Whether this node's log disk is so slow that it leads nothing",
+    "Whether this node's log disk is too slow for the node to lead",
     "1",
     needed_by=Audience.ON_CALL,
 )
 SYNC_P99_SECONDS = gauge(
     "dwd.raft.sync_p99_seconds",
-    "Writes of the log until durable, 99th percentile of late",
+    "Recent 99th percentile of the time to write and sync the Raft log",
     "s",
     needed_by=Audience.ON_CALL,
 )
 HANDED_OVER = counter(
     "dwd.raft.handed_over",
-    "Leaderships given to another node, by reason",
+    "Leadership transfers to another node, by reason",
     "{group}",
     labels=("reason",),
     needed_by=Audience.ON_CALL,
 )
 DROPPED = counter(
     "dwd.raft.dropped",
-    "Raft messages dropped at a full queue",
+    "Raft messages dropped because a queue was full",
     "{message}",
     labels=("queue",),
     needed_by=Audience.ON_CALL,
 )
 QUARANTINES = counter(
     "dwd.raft.quarantines",
-    "Replicas whose state was found wrong here",
+    "Replicas quarantined on this node because of incorrect state",
     "{replica}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
 )
 RESEEDED = counter(
     "dwd.raft.reseeded",
-    "Quarantined replicas given the leader's state",
+    "Quarantined replicas reseeded from the leader",
     "{replica}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
 )
 CLOCK_OFFSET_SECONDS = gauge(
-    "dwd.raft.clock_offset_seconds", "This node's clock less the median of a quorum's", "s", needed_by=Audience.ON_CALL
+    "dwd.raft.clock_offset_seconds",
+    "Offset of this node's clock from the median of a quorum",
+    "s",
+    needed_by=Audience.ON_CALL,
 )
 CLOCK_OFF = gauge(
-    "dwd.raft.clock_off", "Whether this node's clock is so wrong that it does not lead", "1", needed_by=Audience.ON_CALL
+    "dwd.raft.clock_off",
+    "Whether this node's clock skew is too large for the node to lead",
+    "1",
+    needed_by=Audience.ON_CALL,
 )
 COMMIT_SECONDS = histogram(
     "dwd.raft.commit.duration",
-    "Time from a proposal until it is applied, at the leader",
+    "Time from proposal to apply, on the leader",
     "s",
     needed_by=Audience.ON_CALL,
 )
 PROPOSALS_FAILED = counter(
     "dwd.raft.proposals.failed",
-    "Proposals that this node took as the leader, and did not see applied",
+    "Proposals that this node accepted as leader but did not see applied",
     "{proposal}",
     labels=("code",),
     needed_by=Audience.ON_CALL,
@@ -112,17 +118,19 @@ PROPOSALS_FAILED = counter(
 GROUPS = gauge(
     "dwd.raft.groups", "Replicas on this node, by role", "{group}", labels=("role",), needed_by=Audience.ON_CALL
 )
-TERM = gauge("dwd.raft.term", "The term of the replica here", "{term}", labels=("group",), needed_by=Audience.ON_CALL)
+TERM = gauge(
+    "dwd.raft.term", "Current term of the local replica", "{term}", labels=("group",), needed_by=Audience.ON_CALL
+)
 APPLY_LAG = gauge(
     "dwd.raft.apply.lag",
-    "Entries that are committed, and not yet applied here",
+    "Entries committed but not yet applied on this node",
     "{entry}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
 )
 FOLLOWER_LAG = gauge(
     "dwd.raft.follower.lag",
-    "Committed entries that the slowest follower lacks, at the leader",
+    "Committed entries missing from the slowest follower, measured on the leader",
     "{entry}",
     labels=("group",),
     needed_by=Audience.ON_CALL,

@@ -21,9 +21,11 @@ WHEN_CUT_OFF = Setting(
     name="regions.when_cut_off",
     kind=OneOf({one.value: one for one in WhenCutOff}),
     default=WhenCutOff.DIVERT,
-    affects="What this region does once it has reached no majority of three or more regions for 15 s. With serve it "
-    "goes on. With divert /health/region fails, so that load balancers send its clients elsewhere. With refuse-writes "
-    "it also refuses writes, and an unplanned failover waits until that is certain.",
+    affects=(
+        "What this region does when it cannot reach a majority of three or more regions for 15 s. serve: keep "
+        "serving. divert: fail /health/region, so that load balancers send clients elsewhere. refuse-writes: also "
+        "reject writes; an unplanned failover waits until that is guaranteed."
+    ),
     portable=False,
 )
 
@@ -31,9 +33,11 @@ DELETED_KEYS_MAX = Setting(
     name="regions.strong_deleted_keys_max",
     kind=Whole(least=0, most=10**10, unit="keys"),
     default=0,
-    affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
-    "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
-    "each bucket's limit is the smallest object quota of the bucket and its owner, in this region or over all regions, "
-    f"but at least {DEFAULT_ROWS}. If those quotas limit only bytes, it is {DEFAULT_ROWS}. Without a quota "
-    f"nothing is refused, and the bucket is named from {DEFAULT_ROWS // 2} keys on.",
+    affects=(
+        "Maximum number of deleted keys that a strong bucket tracks before this region rejects new keys in it. "
+        "Each uses a row in every voter until strong consistency is turned off. dwctl status warns at half the "
+        "limit. If 0, the limit is the smallest object quota of the bucket and its owner, in this region or "
+        f"across all regions, but at least {DEFAULT_ROWS}. If those quotas limit only bytes, it is "
+        f"{DEFAULT_ROWS}. Without a quota there is no limit, and the warning appears at {DEFAULT_ROWS // 2} keys."
+    ),
 )

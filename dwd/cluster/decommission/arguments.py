@@ -52,7 +52,7 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
     """
     wanted = arguments.get(name, "")
     if not wanted:
-        raise InvalidArgument("node.not_named", f"say which node: argument {name!r}")
+        raise InvalidArgument("node.not_named", f"missing node argument {name!r}")
     node = node_named(view.topology(), wanted)
     for job in view.live_jobs():
         if not job.kind.startswith("node.") or (job.kind, job.arguments) == (kind, arguments_of(arguments)):
@@ -61,8 +61,8 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
         if {node.name, hex_id(node.node)} & named:
             raise Conflict(
                 "node.job_under_way",
-                f"{job.kind} of {node.name} is under way: job {job_name(job.job)}",
-                hint=f"`dwctl job watch {job_name(job.job)}`, or cancel it first",
+                f"{job.kind} of {node.name} is in progress: job {job_name(job.job)}",
+                hint=f"run `dwctl job watch {job_name(job.job)}` to wait for it, or cancel it first",
             )
     return node
 
@@ -73,6 +73,6 @@ def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:
         raise SafetyRefused("node.cannot_leave", "; ".join(departure.blockers))
     against = (*departure.refusals, *departure.shortages)
     if against and not force:
-        raise SafetyRefused("node.unsafe", "; ".join(against), hint="add nodes or devices first, or override: --force")
-    short = ("forced: devices have too little room for what would come to them",) if departure.shortages else ()
+        raise SafetyRefused("node.unsafe", "; ".join(against), hint="add nodes or devices first, or pass --force")
+    short = ("forced: the remaining devices do not have enough free space",) if departure.shortages else ()
     return (*departure.warnings, *(f"forced: {text}" for text in departure.refusals), *short)

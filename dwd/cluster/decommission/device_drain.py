@@ -42,18 +42,23 @@ class DeviceDrainKind:
         topology = self._survey.meta.view.topology()
         row = device_of(topology, arguments)
         if row.state in FINAL_STATES:
-            raise Conflict("device.gone", f"{named(topology, row)} is {row.state.name.lower()}: nothing is on it")
+            raise Conflict("device.gone", f"{named(topology, row)} is {row.state.name.lower()} and stores no data")
         held = await remaining(self._survey, row.device)
         takers = [view for view in self._survey.topology.devices().values() if _takes(view, row.device)]
         if not takers:
-            raise SafetyRefused("device.no_other", "no other device takes data", hint="add a device or a node first")
+            raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
         warnings = await self._check_space(takers, held, force=force) + await self._goals(row.device, force=force)
         name = named(topology, row)
         return JobPlan(
-            steps=("stop giving it anything new", "move its data"),
-            lines=(f"{name} takes nothing new and is read until it is empty; its data goes to {len(takers)} others",),
+            steps=("stop placing new data", "move data"),
+            lines=(
+                (
+                    f"{name} stops accepting new data and serves reads until it is empty; its data moves to "
+                    f"{len(takers)} other devices"
+                ),
+            ),
             warnings=warnings,
-            estimates=(f"{held.blocks:,} blocks have {format_bytes(held.bytes)} of fragments there",),
+            estimates=(f"it stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks",),
             total=held.bytes,
             unit="bytes",
             details=encode_device(row, name),
@@ -65,9 +70,11 @@ class DeviceDrainKind:
         free = sum(spaces[view.device].free for view in takers if view.device in spaces)
         if free >= held.bytes:
             return ()
-        said = f"the other devices have {format_bytes(free)} free, it holds {format_bytes(held.bytes)}"
+        said = (
+            f"the device stores {format_bytes(held.bytes)}, but the other devices have only {format_bytes(free)} free"
+        )
         if not force:
-            raise SafetyRefused("device.no_room", said, hint="add capacity, or --force to move what fits")
+            raise SafetyRefused("device.no_room", said, hint="add capacity, or pass --force to move as much as fits")
         return (said,)
 
     async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
@@ -99,7 +106,7 @@ class DeviceDrainKind:
     async def _require_draining(self, device: DeviceId, name: str) -> None:
         row = await row_now(self._survey, device)
         if row is None or not row.draining:
-            raise Conflict("device.taken_back", f"{name} was taken back meanwhile")
+            raise Conflict("device.taken_back", f"{name} was undrained while the job was running")
 
     async def _place_without(self, job: RunningJob, device: DeviceId) -> None:
         """Leaves the layout to the layout worker, unless operators manage layouts. It runs at each poll, since
@@ -134,7 +141,7 @@ class DeviceDrainKind:
             if not left.blocks and not placed:
                 await job.report(done=total, total=total, flush=True)
                 return
-            blocker = f"the layout still names {name}" if placed else ""
+            blocker = f"a layout without {name}" if placed else ""
             if not placed and now - moved_at >= STALL_SECONDS:
                 takers = [view for view in self._survey.topology.devices().values() if _takes(view, device)]
                 blocker = repair_blocker(len(takers))
@@ -150,8 +157,8 @@ class DeviceDrainKind:
         await self._require_draining(device, name)
         left = await remaining(self._survey, device)
         if left.blocks:
-            raise Unavailable("device.not_empty", f"{left.blocks} blocks came to lie on {name} meanwhile")
-        job.conclude(f"{name} holds nothing any more and may be retired: `dwctl device retire {device:016x}`")
+            raise Unavailable("device.not_empty", f"{left.blocks} new blocks were stored on {name} during the drain")
+        job.conclude(f"{name} is empty and can be retired: `dwctl device retire {device:016x}`")
 
     async def cancelled(self, job: RunningJob) -> None:
         device, _ = decode_device(job.plan)
@@ -177,13 +184,15 @@ class DeviceUndrainKind:
             raise Conflict("device.not_draining", f"{name} is not drained")
         if row.state in FINAL_STATES:
             raise Conflict("device.gone", f"{name} is {row.state.name.lower()}")
-        return JobPlan(steps=("take it back",), lines=(f"{name} takes data again",), details=encode_device(row, name))
+        return JobPlan(
+            steps=("reactivate the device",), lines=(f"{name} accepts data again",), details=encode_device(row, name)
+        )
 
     async def run(self, job: RunningJob) -> None:
         await job.control(SetDeviceDraining(device=decode_device(job.plan)[0], draining=False))
 
     async def verify(self, job: RunningJob) -> None:
-        job.conclude(f"{decode_device(job.plan)[1]} takes data again, as the next layout says")
+        job.conclude(f"{decode_device(job.plan)[1]} accepts data again, starting with the next layout")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cancelling undoes nothing."""

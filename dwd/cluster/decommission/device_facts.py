@@ -51,7 +51,7 @@ def device_of(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
     """Finds the argument's device by its id or a unique prefix. Raises InvalidArgument or NotFound."""
     text = arguments.get(DEVICE, "")
     if set(arguments) - {DEVICE} or not text:
-        raise InvalidArgument("device.arguments", f"say which {DEVICE}, and nothing else")
+        raise InvalidArgument("device.arguments", f"the job takes exactly one argument: {DEVICE}")
     return device_named(topology, text)
 
 

@@ -32,16 +32,23 @@ class DeviceRetireKind:
         row = device_of(topology, arguments)
         name = named(topology, row)
         if row.state is DeviceState.RETIRED:
-            raise Conflict("device.retired", f"{name} is retired")
+            raise Conflict("device.retired", f"{name} is already retired")
         warnings: tuple[str, ...] = ()
         refusal = await self._refusal(row, name)
         if refusal is not None:
             if not force:
                 raise refusal
-            warnings = (f"lost with it: {refusal.message}; it is rebuilt from other fragments, where there are enough",)
+            warnings = (
+                (
+                    f"data on the device is discarded: {refusal.message}; it is rebuilt where enough other fragments "
+                    "exist"
+                ),
+            )
         return JobPlan(
-            steps=("retire it",),
-            lines=(f"{name} leaves the cluster; its directory comes back only as a new device, once emptied",),
+            steps=("retire the device",),
+            lines=(
+                f"{name} leaves the cluster; its directory can be reused only as a new device, after it is emptied",
+            ),
             warnings=warnings,
             details=encode_device(row, name, forced=refusal is not None),
         )
@@ -50,15 +57,15 @@ class DeviceRetireKind:
         """Returns why the device should stay. It may go if it is empty and takes no new data, or is already lost."""
         if row.state is DeviceState.LOST:
             return None
-        hint = f"`dwctl device drain {row.device:016x}` empties it; --force gives up what it holds"
+        hint = f"run `dwctl device drain {row.device:016x}` first, or pass --force to discard its data"
         held = await remaining(self._survey, row.device)
         if held.blocks:
-            said = f"{held.blocks:,} blocks have {format_bytes(held.bytes)} of fragments on {name}"
+            said = f"{name} stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks"
             return SafetyRefused("device.holds_data", said, hint=hint)
         layout = self._survey.layout()
         placed = layout is not None and any(found.device == row.device for found in layout.devices)
         if placed or not row.draining:
-            said = f"{name} is in use: new blocks may come to lie on it"
+            said = f"{name} is in use: new blocks can still be placed on it"
             return SafetyRefused("device.in_use", said, hint=hint)
         return None
 
@@ -77,22 +84,22 @@ class DeviceRetireKind:
         device, name = decode_device(job.plan)
         row = self._survey.meta.view.topology().device(device)
         if row is not None and row.state is not DeviceState.RETIRED:
-            raise Unavailable("device.not_retired", f"this node's copy of control does not show {name} retired yet")
+            raise Unavailable(
+                "device.not_retired", f"this node's control group replica does not show {name} as retired yet"
+            )
         job.conclude(f"{name} left the cluster; next: {self._next(device)}")
 
     def _next(self, device: DeviceId) -> str:
         """Tells the operator what to do with the disk, and with a node that has no other."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
-        reuse = (
-            "take its directory out of `[[device]]` of the node's settings, or empty it to have it join as a new device"
-        )
+        reuse = "remove its directory from `[[device]]` in the node's settings, or empty it to rejoin as a new device"
         others = row is not None and any(
             other.node == row.node and other.state not in FINAL_STATES for other in topology.devices
         )
         if row is None or others:
             return reuse
-        return f"{reuse}; {node_name(topology, row.node)} has no other device: add one, or `dwctl node drain` it"
+        return f"{reuse}; {node_name(topology, row.node)} has no other device: add one, or run `dwctl node drain`"
 
     async def cancelled(self, job: RunningJob) -> None:
         """A retired device stays retired."""

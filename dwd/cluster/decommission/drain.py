@@ -35,10 +35,12 @@ class DrainKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         node = node_alone(self._survey.meta.view, arguments, kind=self.name)
         if node.standing is DRAINED:
-            raise Conflict("node.already_drained", f"{node.name} is drained", hint="`dwctl node remove` removes it")
+            raise Conflict(
+                "node.already_drained", f"{node.name} is already drained", hint="run `dwctl node remove` to remove it"
+            )
         departure = await self._survey.departure(node, dead=False)
         return JobPlan(
-            steps=("stop giving it anything new", "move its replicas", "move its data", "note that it is drained"),
+            steps=("stop placing new data", "move replicas", "move data", "mark as drained"),
             lines=departure.lines,
             warnings=check_departure(departure, force=force),
             estimates=departure.estimates,
@@ -54,7 +56,7 @@ class DrainKind:
             await mover.leave(job, details)
             return
         if not await mover.is_standing(node, DRAINING, DRAINED):
-            raise Conflict("node.taken_back", f"{name} was taken back or removed meanwhile")
+            raise Conflict("node.taken_back", f"{name} was undrained or removed while the job was running")
         match job.step:
             case 1:
                 await mover.move_votes(job, node, name=name)
@@ -69,11 +71,13 @@ class DrainKind:
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
         if not await self._mover.is_standing(details.node_id, DRAINED):
-            raise Conflict("node.taken_back", f"{details.name} was taken back meanwhile")
+            raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         left = await self._survey.remaining(details.node_id)
         if left.blocks:
-            raise Unavailable("node.not_empty", f"{left.blocks} blocks came to lie on {details.name} meanwhile")
-        job.conclude(f"{details.name} holds nothing any more and may be removed: `dwctl node remove {details.name}`")
+            raise Unavailable(
+                "node.not_empty", f"{left.blocks} new blocks were stored on {details.name} during the drain"
+            )
+        job.conclude(f"{details.name} is empty and can be removed: `dwctl node remove {details.name}`")
 
     async def cancelled(self, job: RunningJob) -> None:
         node = details_of(job.plan).node_id
@@ -96,8 +100,8 @@ class UndrainKind:
         if node.standing is NodeStanding.ACTIVE:
             raise Conflict("node.not_draining", f"{node.name} is not drained")
         return JobPlan(
-            steps=("take it back", "give it places"),
-            lines=(f"{node.name} takes votes and data again",),
+            steps=("reactivate the node", "add to the layout"),
+            lines=(f"{node.name} accepts voter replicas and data again",),
             details=encode_details(Details(node=hex_id(node.node), name=node.name)),
         )
 
@@ -108,8 +112,10 @@ class UndrainKind:
             return
         while not self._is_placed(details):
             if not await self._mover.is_standing(details.node_id, NodeStanding.ACTIVE):
-                raise Conflict("node.drained_again", f"{details.name} was drained again or removed meanwhile")
-            await job.report(blocker="a layout with its devices: `dwctl layout show`")
+                raise Conflict(
+                    "node.drained_again", f"{details.name} was drained again or removed while the job was running"
+                )
+            await job.report(blocker="a layout that includes its devices: see `dwctl layout show`")
             await job.wait(POLL_SECONDS)
 
     def _is_placed(self, details: Details) -> bool:
@@ -124,8 +130,8 @@ class UndrainKind:
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
         if not await self._mover.is_standing(details.node_id, NodeStanding.ACTIVE):
-            raise Conflict("node.drained_again", f"{details.name} was drained again meanwhile")
-        job.conclude(f"{details.name} is active; data comes to it as the layout says")
+            raise Conflict("node.drained_again", f"{details.name} was drained again while the job was running")
+        job.conclude(f"{details.name} is active; data will move to it according to the layout")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cancelling undoes nothing, and leaves nothing half done."""

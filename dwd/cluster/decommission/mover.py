@@ -63,11 +63,11 @@ class Mover:
         node = details.node_id
         row = await self.row(node)
         if row is None:
-            raise Conflict("node.gone", f"{details.name} was removed meanwhile")
+            raise Conflict("node.gone", f"{details.name} was removed while the job was running")
         if row.standing is NodeStanding.ACTIVE:
             await self.stand(job, node, NodeStanding.DRAINING)
         while self._looks_active(node):
-            await job.report(blocker="this node's copy of control is behind")
+            await job.report(blocker="this node's control group replica to catch up")
             await job.wait(POLL_SECONDS)
         successor = None if details.successor_id is None else await self.row(details.successor_id)
         departure = await self._survey.departure(row, dead=details.dead, successor=successor)
@@ -96,8 +96,8 @@ class Mover:
     def _votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
         leaderless = [group.name for group in left if not group.leader]
         if leaderless:
-            return f"without a leader: {first_few(leaderless, GROUPS_NAMED_MAX)}"
-        told = f"{name} is still a member of {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
+            return f"a leader for {first_few(leaderless, GROUPS_NAMED_MAX)}"
+        told = f"{name} to leave {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
         down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
         return f"{told}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else told
 
@@ -115,7 +115,7 @@ class Mover:
         row = topology.node(successor) if successor is not None else None
         wanted = await self._survey.aside(partial(layout_without, facts, node, row))
         if wanted is None:
-            raise Unavailable("node.no_device", "no other device takes data", hint="add a node or a device")
+            raise Unavailable("node.no_device", "no other device accepts data", hint="add a node or a device")
         await self._apply(job, wanted)
 
     async def _apply(self, job: RunningJob, wanted: Layout) -> None:
@@ -125,7 +125,7 @@ class Mover:
             if error.code != "meta.layout_epoch":
                 raise
             # It may name the node: this step is tried again, and looks.
-            raise Unavailable("node.layout_changed", "another layout was applied meanwhile") from error
+            raise Unavailable("node.layout_changed", "another layout was applied concurrently") from error
 
     async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
         """Waits until no row places data on the node's devices. With `forced`, waits only until progress stops, and
@@ -157,17 +157,17 @@ class Mover:
     async def _data_blocker(self, node: NodeId, name: str) -> str:
         topology = self._survey.meta.view.topology()
         if self._placed(node):
-            return f"the layout still names devices of {name}"
+            return f"a layout without the devices of {name}"
         row = topology.node(node)
         if row is not None and row.liveness is Liveness.DOWN and not self._given_up(node):
-            return f"node {name} is down"
+            return f"node {name}, which is down"
         away = [row.name for row in topology.nodes if _is_away(row, node)]
         if away:
-            return f"node {away[0]} is down" if len(away) == 1 else f"nodes are down: {first_few(away)}"
+            return f"node {away[0]}, which is down" if len(away) == 1 else f"nodes that are down: {first_few(away)}"
         spaces = await self._survey.fleet.spaces()
         takers = [view.device for view in self._survey.topology.devices().values() if view.placed]
         if takers and all(device in spaces and spaces[device].free == 0 for device in takers):
-            return "no device has room"
+            return "free space (all devices are full)"
         return repair_blocker(len(takers))
 
     def _given_up(self, node: NodeId) -> bool:
@@ -186,11 +186,12 @@ class Mover:
 
 def repair_blocker(takers: int) -> str:
     """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
-    told = "the repair of blocks: `dwctl heal status`"
+    told = "block repair: see `dwctl heal status`"
     if takers >= COPIES_MAX:
         return told
     return (
-        f"{told}; those in more than {takers} copies need another device, or fewer copies: `dwctl bucket set-profile`"
+        f"{told}; blocks with more than {takers} copies need another device, or fewer copies: `dwctl bucket "
+        "set-profile`"
     )
 
 

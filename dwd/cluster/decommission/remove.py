@@ -24,7 +24,7 @@ from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
-STEPS = ("give up its devices", "move its replicas", "rebuild its data", "remove it", "forget its replicas")
+STEPS = ("release devices", "move replicas", "rebuild data", "remove the node", "remove remaining replicas")
 
 
 class RemoveKind:
@@ -43,14 +43,14 @@ class RemoveKind:
             raise SafetyRefused(
                 "node.not_drained",
                 f"{node.name} is up and not drained",
-                hint=f"`dwctl node drain {node.name}` first; --force gives up what it holds as if it were dead",
+                hint=f"run `dwctl node drain {node.name}` first, or pass --force to treat its data as lost",
             )
         departure = await self._survey.departure(node, dead=not drained)
         if drained and departure.bytes and not force:
             raise SafetyRefused(
                 "node.holds_data",
-                f"{node.name} is drained, and blocks came to lie there again",
-                hint=f"`dwctl node undrain {node.name}` and drain it again, or --force",
+                f"{node.name} is drained, but new blocks have been stored on it",
+                hint=f"run `dwctl node undrain {node.name}` and drain it again, or pass --force",
             )
         return JobPlan(
             steps=STEPS,
@@ -63,9 +63,11 @@ class RemoveKind:
         )
 
     def _lines(self, node: NodeRow, departure: Departure, *, drained: bool) -> tuple[str, ...]:
-        last = f"{node.name} does not come back: its certificate and id are refused, it may join as a new node"
+        last = (
+            f"removal is permanent: the certificate and ID of {node.name} will be rejected; it can rejoin as a new node"
+        )
         if drained:
-            return (f"{node.name} is drained and is removed", last)
+            return (f"{node.name} is drained and will be removed", last)
         return (*departure.lines, last)
 
     async def run(self, job: RunningJob) -> None:
@@ -94,9 +96,9 @@ class RemoveKind:
         if row is None:
             return
         if not details.dead and row.standing is not NodeStanding.DRAINED:
-            raise Conflict("node.taken_back", f"{details.name} was taken back meanwhile")
+            raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP and not details.forced:
-            raise Conflict("node.came_back", f"{details.name} has come back, so nothing of it is given up")
+            raise Conflict("node.came_back", f"{details.name} is back online, so it was not removed")
         if row.standing is NodeStanding.ACTIVE:
             await self._mover.stand(job, details.node_id, NodeStanding.DRAINING)
         await give_up_devices(job, self._mover, details)
@@ -105,7 +107,7 @@ class RemoveKind:
         details = details_of(job.plan)
         if await self._mover.row(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
-        job.conclude(f"{details.name} is removed: its certificate is refused, its id does not come back")
+        job.conclude(f"{details.name} was removed: its certificate is rejected and its ID cannot be reused")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Devices that were given up stay so. A node that keeps others takes votes and data again."""
@@ -115,9 +117,9 @@ class RemoveKind:
 async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> None:
     """Marks the devices of a dead node LOST, and those of an empty node RETIRED."""
     state = DeviceState.LOST if details.dead else DeviceState.RETIRED
-    reason = "its node is gone for good" if details.dead else "its node was drained"
+    reason = "its node is permanently lost" if details.dead else "its node was drained"
     for device in mover.living_devices(details.node_id):
-        await job.control(SetDeviceState(device=device, state=state, reason=f"{reason}, job of {details.name}"))
+        await job.control(SetDeviceState(device=device, state=state, reason=f"{reason} (removal of {details.name})"))
 
 
 async def take_back(job: RunningJob, mover: Mover, details: Details) -> None:
@@ -133,7 +135,7 @@ def uninformed(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):
         return ()
     warning = (
-        f"a supervisor on {first_few(down)} lets {leaving.name} switch releases until the daemon there is up again;"
-        f" stop the service there if you do not trust {leaving.name}"
+        f"the supervisor on {first_few(down)} lets {leaving.name} switch releases until the daemon there is "
+        f"up again; stop the service there if you do not trust {leaving.name}"
     )
     return (warning,)

@@ -31,12 +31,12 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 STEPS = (
-    "stop giving it anything new",
-    "give its places away",
-    "move its replicas",
-    "move its data",
-    "remove it",
-    "forget its replicas",
+    "stop placing new data",
+    "update the layout",
+    "move replicas",
+    "move data",
+    "remove the node",
+    "remove remaining replicas",
 )
 
 
@@ -59,7 +59,7 @@ class ReplaceKind:
         details = Details(
             node=hex_id(node.node), name=node.name, successor=hex_id(successor.node), dead=dead, forced=force
         )
-        last = f"{node.name} is removed then: its certificate and id are refused, it may join as a new node"
+        last = f"{node.name} is then removed: its certificate and ID will be rejected; it can rejoin as a new node"
         return JobPlan(
             steps=STEPS,
             lines=(*departure.lines, last),
@@ -72,15 +72,15 @@ class ReplaceKind:
 
     def _require_fit(self, node: NodeRow, successor: NodeRow) -> None:
         if node.node == successor.node:
-            raise InvalidArgument("node.replaces_itself", f"{node.name} cannot take its own place")
+            raise InvalidArgument("node.replaces_itself", f"{node.name} cannot replace itself")
         if successor.standing is not NodeStanding.ACTIVE or successor.liveness is not Liveness.UP:
             raise SafetyRefused("node.successor_unfit", f"{successor.name} is not up and active")
         views = self._survey.topology.devices().values()
         if not any(view.node == successor.node and view.placed for view in views):
             raise SafetyRefused(
                 "node.successor_empty",
-                f"{successor.name} has no device that takes data",
-                hint=f"start its daemon, then see `dwctl why {successor.name}`",
+                f"{successor.name} has no device that accepts data",
+                hint=f"start its daemon, then run `dwctl why {successor.name}`",
             )
 
     async def run(self, job: RunningJob) -> None:
@@ -107,7 +107,7 @@ class ReplaceKind:
     async def _leave(self, job: RunningJob, details: Details) -> None:
         row = await self._mover.row(details.node_id)
         if row is not None and row.standing is NodeStanding.ACTIVE:
-            raise Conflict("node.taken_back", f"{details.name} was taken back meanwhile")
+            raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         await give_up_devices(job, self._mover, details)
         await job.control(RemoveNode(node=details.node_id))
 
@@ -115,7 +115,7 @@ class ReplaceKind:
         details = details_of(job.plan)
         if await self._mover.row(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
-        job.conclude(f"{details.name} was replaced and is removed")
+        job.conclude(f"{details.name} was replaced and removed")
 
     async def cancelled(self, job: RunningJob) -> None:
         await take_back(job, self._mover, details_of(job.plan))

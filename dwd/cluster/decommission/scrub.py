@@ -48,12 +48,12 @@ class ScrubKind:
         if not here:
             raise Unavailable("scrub.nothing", "none of the devices can be read now", hint="see `dwctl device list`")
         total = sum(told[row.device].used_bytes for row in here)
-        speed = "at full speed" if arguments.get(SPEED) == FULL else "as fast as clients allow"
+        speed = "at full speed" if arguments.get(SPEED) == FULL else "throttled by client load"
         devices = "device" if len(here) == 1 else "devices"
         return JobPlan(
             steps=("read and verify",),
-            lines=(f"{format_bytes(total)} on {len(here)} {devices} are read and verified, {speed}",),
-            warnings=tuple(f"{named(topology, row)} cannot be read now and is left out" for row in away),
+            lines=(f"read and verify {format_bytes(total)} on {len(here)} {devices}, {speed}",),
+            warnings=tuple(f"{named(topology, row)} cannot be read now and is skipped" for row in away),
             total=total,
             unit="bytes",
             details=json.dumps([[hex_id(row.node), hex_id(row.device)] for row in here]).encode(),
@@ -64,7 +64,7 @@ class ScrubKind:
         while True:
             first = self._first(job, wanted)
             if first is not None:
-                await job.report(blocker=f"job {job_name(first)} reads the same devices first")
+                await job.report(blocker=f"job {job_name(first)}, which reads the same devices")
                 await job.wait(POLL_SECONDS)
                 continue
             told = await self._fleet.devices(order)
@@ -79,7 +79,7 @@ class ScrubKind:
                 return
             away = [d for d in left if _away(told, d) or wanted[d] in silent]
             names = [named(topology, row) for d in away if (row := topology.device(d)) is not None]
-            blocker = f"{names[0]} does not answer" if names else ""
+            blocker = f"{names[0]}, which is not responding" if names else ""
             await job.report(done=min(done, total), total=total, blocker=blocker)
             await job.wait(POLL_SECONDS)
 
@@ -125,7 +125,7 @@ class ScrubKind:
 def _chosen(topology: Topology, arguments: Mapping[str, str]) -> list[DeviceRow]:
     """Raises NotFound, Conflict, InvalidArgument."""
     if DEVICE in arguments and NODE in arguments:
-        raise InvalidArgument("scrub.arguments", f"say {DEVICE} or {NODE}, not both")
+        raise InvalidArgument("scrub.arguments", f"specify {DEVICE} or {NODE}, not both")
     if DEVICE in arguments:
         row = device_of(topology, {DEVICE: arguments[DEVICE]})
         if row.state in FINAL_STATES:
@@ -159,4 +159,6 @@ def _away(told: Mapping[DeviceId, ScrubProgress], device: DeviceId) -> bool:
 def _result(seen: list[ScrubProgress], wanted: int) -> str:
     fragments, size, found = sum(p.fragments for p in seen), sum(p.done_bytes for p in seen), sum(p.found for p in seen)
     said = f"{fragments:,} fragments verified, {format_bytes(size)}; {found:,} bad"
-    return said if len(seen) == wanted else f"{said}; {wanted - len(seen)} devices were given up meanwhile"
+    return (
+        said if len(seen) == wanted else f"{said}; {wanted - len(seen)} devices were lost or retired during the scrub"
+    )

@@ -73,7 +73,7 @@ class Elections:
         if won.terms:
             self._won[former] = won
         about = [subjects.node(own.name)]
-        text = f"{own.name} was elected {'again ' if former == own.node else ''}to lead {_named(groups)}"
+        text = f"{own.name} was {'reelected' if former == own.node else 'elected'} leader of {_named(groups)}"
         causes: tuple[Cause, ...] = ()
         if former == NO_NODE:
             causes = (
@@ -118,5 +118,5 @@ def _named(groups: Sequence[GroupId]) -> str:
     listed = f"{len(shards):,} shards" if len(shards) > GROUPS_NAMED_MAX else f"shards {', '.join(shards)}"
     parts = ["control"] if CONTROL_GROUP in groups else []
     parts += [f"shard {shards[0]}" if len(shards) == 1 else listed] if shards else []
-    parts += ["the audit trail"] if AUDIT_GROUP in groups else []
+    parts += ["the audit log"] if AUDIT_GROUP in groups else []
     return " and ".join(parts)

@@ -23,10 +23,10 @@ GROUPS_MAX = 1_000
 RECENT_MS = 3_600_000
 _RETURN = Cause(kinds=("node.up", "device.recovered", "device.added"), within_ms=RECENT_MS)
 _NEEDS = {
-    Need.MISSING: ("rebuild fragments that are missing", (_RETURN,)),
-    Need.DEAD: ("rebuild what dead devices held", (Cause(kinds=("device.lost", "device.failed", "node.down")),)),
-    Need.LOAN: ("bring fragments back to their devices", (_RETURN,)),
-    Need.WEAKER: ("strengthen blocks that were stored with too few devices", (_RETURN,)),
+    Need.MISSING: ("rebuild missing fragments", (_RETURN,)),
+    Need.DEAD: ("rebuild data from failed devices", (Cause(kinds=("device.lost", "device.failed", "node.down")),)),
+    Need.LOAN: ("move fragments back to their assigned devices", (_RETURN,)),
+    Need.WEAKER: ("restore full redundancy of blocks stored on too few devices", (_RETURN,)),
     Need.MOVE: ("move blocks to their new devices", (Cause(kinds=("layout.applied",)),)),
 }
 """For each need, what a node does about it and what brings it about."""
@@ -70,7 +70,7 @@ class Repairs:
             need = run.needs.most_common(1)[0][0]
             run.kind = "rebalance" if need is Need.MOVE else "repair"
             words, causes = _NEEDS[need]
-            return self._event(run, "began", f"{row.name} began to {words}", node, causes)
+            return self._event(run, "began", f"{row.name} started to {words}", node, causes)
         if now - run.last < QUIET_SECONDS or self._waiting():
             return None
         self._run = None

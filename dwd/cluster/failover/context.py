@@ -35,8 +35,8 @@ class LocalContext:
     def admit(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
         """Makes the checks that begin every plan. Raises InvalidArgument, Conflict."""
         if unknown := sorted(arguments.keys() - {"reason", *known}):
-            hint = f"it takes {', '.join(known)} and reason"
-            raise InvalidArgument("failover.arguments", f"{kind} takes no {unknown[0][:40]!r}", hint=hint)
+            hint = f"valid arguments: {', '.join(known)} and reason"
+            raise InvalidArgument("failover.arguments", f"{kind} has no argument {unknown[0][:40]!r}", hint=hint)
         check_reason(arguments.get("reason", ""))
         self.assessor.require_version("a failover")
         self.history.require_none_running(kind, arguments)

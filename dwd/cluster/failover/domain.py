@@ -66,7 +66,7 @@ class DomainFailover:
         if not wanted or drain_seconds > DRAIN_SECONDS_MAX or arguments.get("return", "yes") != "yes":
             raise InvalidArgument(
                 "failover.arguments",
-                f'{self.name} needs a {self._level}, drains for at most 10m, and returns on "yes"',
+                f'{self.name} requires a {self._level}; drain must be at most 10m, and return must be "yes"',
                 hint=f"see `dwctl failover {self._level} --help`",
             )
         rows = (node_named(topology, wanted),) if self._level == "node" else zone_named(topology, wanted)
@@ -76,23 +76,26 @@ class DomainFailover:
             return self._plan_return(subject, [row for row in rows if row.node in away], force=force)
         if len(rows) == len(topology.nodes):
             hint = f"add nodes{' in another zone' if self._level == 'zone' else ''} first"
-            raise SafetyRefused(f"failover.last_{self._level}", f"{subject} is the last {self._level}", hint=hint)
+            raise SafetyRefused(f"failover.last_{self._level}", f"{subject} is the only {self._level}", hint=hint)
         going = [row for row in rows if row.node not in away]
         if not going:
-            hint = f"`dwctl failover {self._level} {wanted} --return` takes it back"
-            raise Conflict("failover.already", f"{subject} is failed over already", hint=hint)
+            hint = f"run `dwctl failover {self._level} {wanted} --return` to fail back"
+            raise Conflict("failover.already", f"{subject} is already failed over", hint=hint)
         details = Details(
             subject=subject, nodes=tuple(row.node for row in going), drain_seconds=drain_seconds, forced=force
         )
         found = await self._preflight(details)
         if objection := _objection(found, details):
-            hint = "see `dwctl topology tree`" + ("" if found.blockers else "; --force overrides this")
+            hint = "see `dwctl topology tree`" + ("" if found.blockers else "; pass --force to override")
             raise SafetyRefused("failover.unsafe", objection, hint=hint)
         return JobPlan(
             steps=(CHECK, LEAVE, HAND_OVER, STOP),
-            lines=(f"{_named(going)}: no leaderships, and after {drain_seconds} s no clients", *found.proofs),
+            lines=(
+                f"{_named(going)}: transfer all leaderships, then stop serving clients after {drain_seconds} s",
+                *found.proofs,
+            ),
             estimates=found.estimates,
-            warnings=(*found.warnings, *(("forced: not all of that is proven",) if found.refusals else ())),
+            warnings=(*found.warnings, *(("forced: some safety checks failed",) if found.refusals else ())),
             details=to_json(details),
         )
 
@@ -101,12 +104,12 @@ class DomainFailover:
             raise Conflict("failover.not_away", f"{subject} is not failed over", hint="see `dwctl failover history`")
         down = _named([row for row in rows if row.liveness is Liveness.DOWN])
         if down and not force:
-            hint = "switch it on first; with --force it counts as a node that has failed"
+            hint = "start it first, or pass --force to treat it as a failed node"
             raise SafetyRefused("failover.still_down", f"still down: {down}", hint=hint)
         return JobPlan(
             steps=(CHECK, OPEN, HAND_BACK),
-            lines=(f"{_named(rows)}: clients and a share of the leaderships again",),
-            warnings=(f"forced: autopilot may remove what stays down: {down}",) if down else (),
+            lines=(f"{_named(rows)}: resume serving clients and leading groups",),
+            warnings=(f"forced: autopilot may remove nodes that stay down: {down}",) if down else (),
             details=to_json(Details(subject=subject, nodes=tuple(row.node for row in rows), returning=True)),
         )
 
@@ -129,16 +132,16 @@ class DomainFailover:
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)
         if details.returning:
-            job.conclude(f"{details.subject} serves again; {await self._parts.history.end(job, DONE)}")
+            job.conclude(f"{details.subject} is serving again; {await self._parts.history.end(job, DONE)}")
             return
         await self._parts.handing.away(job, frozenset(details.nodes))
         if objection := _objection(await self._preflight(details), details):
-            raise Unavailable("failover.unsafe", f"do not switch it off yet: {objection}")
+            raise Unavailable("failover.unsafe", f"do not shut it down yet: {objection}")
         if self._level == "zone":
             await self._require_all_away(job.arguments["zone"])
         busy = await self._busy(details)
         cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
-        job.conclude(f"{details.subject} may be switched off; {await self._parts.history.end(job, DONE)}{cut}")
+        job.conclude(f"{details.subject} can be shut down; {await self._parts.history.end(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """A return that was begun stays as it is: serving is the safe state."""
@@ -149,11 +152,11 @@ class DomainFailover:
         row = await self._parts.history.take_turn(job)
         away = absences(await self._parts.fresh_topology(), FAILOVER)
         if any((node in away) != details.returning for node in details.nodes):
-            change = f"{details.subject} was {'taken back' if details.returning else 'failed over'} by another job"
+            change = f"{details.subject} was {'failed back' if details.returning else 'failed over'} by another job"
         else:
             change = "" if details.returning else _objection(await self._preflight(details), details)
         if change:
-            raise Conflict(PLAN_CHANGED, f"things have changed since the plan: {change}", hint="look at it anew")
+            raise Conflict(PLAN_CHANGED, f"the plan is out of date: {change}", hint="review the plan again")
         manner = "return" if details.returning else self._level
         await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
 
@@ -161,7 +164,7 @@ class DomainFailover:
         """The pre-flight has counted on a node that joined the zone since the plan."""
         topology = await self._parts.fresh_topology()
         if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
-            message = f"do not switch it off yet: {_named(new)} joined zone {zone} meanwhile"
+            message = f"do not shut it down yet: {_named(new)} joined zone {zone} during the failover"
             raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
     async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
@@ -171,7 +174,7 @@ class DomainFailover:
 
     async def _stop_traffic(self, job: RunningJob, details: Details) -> None:
         if not job.cursor:
-            await job.report(blocker=f"load balancers get {details.drain_seconds} s to notice", flush=True)
+            await job.report(blocker=f"load balancers to detect the change ({details.drain_seconds} s)", flush=True)
             await job.wait(details.drain_seconds)
             await self._announce(job, details, closed=True)
             await job.report(cursor=b"closed")
@@ -195,7 +198,7 @@ class DomainFailover:
 
 def _objection(found: Preflight, details: Details) -> str:
     against = found.blockers or (() if details.forced else found.refusals)
-    return f"if {details.subject} were off, {'; '.join(against)}" if against else ""
+    return f"if {details.subject} were shut down, {'; '.join(against)}" if against else ""
 
 
 def _named(rows: Sequence[NodeRow]) -> str:

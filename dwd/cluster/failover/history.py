@@ -50,9 +50,9 @@ class Entry:
 
     def measured(self) -> str:
         if not self.groups:
-            return "it moved no leadership"
+            return "no leadership was transferred"
         longest = format_duration(self.longest_ms / 1000)
-        return f"{counted(self.groups, 'group')} handed over, interrupted for at most {longest}"
+        return f"leadership of {counted(self.groups, 'group')} transferred, longest interruption {longest}"
 
 
 class History:
@@ -78,7 +78,7 @@ class History:
         for row in live:
             if row.job == job.id:
                 return row
-        raise LeaseLost(FENCED, f"job {job_name(job.id)} is over")
+        raise LeaseLost(FENCED, f"job {job_name(job.id)} has finished")
 
     async def begin(self, job: RunningJob, row: JobRow, *, manner: str, subject: str) -> None:
         entry = Entry(
@@ -138,8 +138,8 @@ class History:
 
 def _under_way(row: JobRow) -> str:
     told = ", ".join(f"{one.name} {one.value}" for one in row.arguments if one.name in {"group", "node", "zone"})
-    return f"{row.asked_by} has started {row.kind} ({told}) first: job {job_name(row.job)}"
+    return f"{row.asked_by} has already started {row.kind} ({told}): job {job_name(row.job)}"
 
 
 def _watch(row: JobRow) -> str:
-    return f"`dwctl job watch {job_name(row.job)}` follows it; then look at the plan anew"
+    return f"run `dwctl job watch {job_name(row.job)}` to wait for it, then review the plan again"

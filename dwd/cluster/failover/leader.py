@@ -26,7 +26,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 RELIEF_SECONDS = 600
 HAND_OVER = "hand over"
-_SEE = "`dwctl raft status` shows the groups and their voters"
+_SEE = "run `dwctl raft status` to list the groups and their voters"
 
 
 @frozen
@@ -53,8 +53,8 @@ class LeaderFailover:
         if ("group" in arguments) == ("node" in arguments) or {"node", "to"} <= arguments.keys():
             raise InvalidArgument(
                 "failover.arguments",
-                "name either one group or one node",
-                hint="`dwctl failover leader GROUP [--to NODE]`, or `dwctl failover leader --all-of NODE`",
+                "specify either one group or one node",
+                hint="run `dwctl failover leader GROUP [--to NODE]` or `dwctl failover leader --all-of NODE`",
             )
         groups = await self._survey.settled_groups()
         if "node" in arguments:
@@ -64,7 +64,7 @@ class LeaderFailover:
     def _plan_one(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
         topology, takers = self._survey.meta.view.topology(), self._parts.handing.takers()
         if not group.leader:
-            raise Unavailable("raft.no_leader", f"{group.name} has no leader now", hint=_SEE)
+            raise Unavailable("raft.no_leader", f"{group.name} has no leader", hint=_SEE)
         led = Counter(one.leader for one in groups)
         willing = self._parts.handing.willing()
         best = min(
@@ -75,14 +75,16 @@ class LeaderFailover:
         target = node_named(topology, to).node if to else best
         old, new = node_name(topology, group.leader), node_name(topology, target)
         if target == group.leader:
-            raise Conflict("failover.leads_already", f"{new} leads {group.name} already", hint=_SEE)
+            raise Conflict("failover.leads_already", f"{new} is already the leader of {group.name}", hint=_SEE)
         if target not in successors(group, takers):
-            raise SafetyRefused("failover.no_heir", f"{new} is no voter of {group.name} that may lead now", hint=_SEE)
+            raise SafetyRefused(
+                "failover.no_heir", f"{new} is not a voter of {group.name}, or cannot lead right now", hint=_SEE
+            )
         outranked = any(priority_of(group, node) > priority_of(group, target) for node in (best, group.leader))
         return JobPlan(
             steps=(CHECK, HAND_OVER),
-            lines=(f"{group.name}: {old} hands over to {new}",),
-            warnings=("a voter of higher priority will take it back",) if outranked else (),
+            lines=(f"{group.name}: transfer leadership from {old} to {new}",),
+            warnings=("a voter with a higher priority will take leadership back",) if outranked else (),
             details=to_json(
                 Details(subject=f"{group.name} on {old}", source=group.leader, group=group.group, target=target)
             ),
@@ -96,9 +98,9 @@ class LeaderFailover:
         return JobPlan(
             steps=(CHECK, HAND_OVER),
             lines=(
-                f"{row.name} hands over all that it leads, and is given nothing for {RELIEF_SECONDS // 60} minutes",
+                f"transfer all leaderships away from {row.name}, and assign it none for {RELIEF_SECONDS // 60} minutes",
             ),
-            estimates=(f"it leads {listed([group.name for group in led]) or 'nothing'} now",),
+            estimates=(f"it currently leads {listed([group.name for group in led]) or 'no groups'}",),
             details=to_json(Details(subject=row.name, source=row.node)),
         )
 
@@ -108,7 +110,7 @@ class LeaderFailover:
         if job.step_name == CHECK:
             row = await parts.history.take_turn(job)
             if details.group is not None and await self._leader(details.group) != source:
-                raise Conflict(PLAN_CHANGED, f"{details.subject} has changed leaders meanwhile", hint=_SEE)
+                raise Conflict(PLAN_CHANGED, f"the leader of {details.subject} has already changed", hint=_SEE)
             await parts.history.begin(job, row, manner="leader", subject=details.subject)
         elif details.group is None:
             await job.control(announcement(AbsenceKind.RELIEF, source, Notice(seconds=RELIEF_SECONDS, job=job.id)))
@@ -117,17 +119,17 @@ class LeaderFailover:
             move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
             await parts.handing.attempt(job, lambda groups: [move] if _leader(groups, move.group) == source else [])
             if await self._leader(move.group) == source and not await parts.history.has_moved(job):
-                raise DwError("failover.not_taken_over", f"nobody took over {details.subject}", hint=_SEE)
+                raise DwError("failover.not_taken_over", f"no other voter took over {details.subject}", hint=_SEE)
 
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)
         if details.group is None:
             await self._parts.handing.away(job, {NodeId(details.source)})
-            now = f"{details.subject} leads nothing"
+            now = f"{details.subject} leads no groups"
         elif leader := await self._leader(details.group):
             now = f"{node_name(self._survey.meta.view.topology(), leader)} leads {group_name(GroupId(details.group))}"
         else:
-            raise Unavailable("raft.no_leader", f"{group_name(GroupId(details.group))} has no leader now")
+            raise Unavailable("raft.no_leader", f"{group_name(GroupId(details.group))} has no leader")
         job.conclude(f"{now}; {await self._parts.history.end(job, DONE)}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -149,4 +151,4 @@ def _find(groups: Sequence[GroupFacts], wanted: str) -> GroupFacts:
     for group in groups:
         if group.group == number:
             return group
-    raise NotFound("raft.no_group", f"there is no group {wanted[:40]!r}", hint=_SEE)
+    raise NotFound("raft.no_group", f"group {wanted[:40]!r} not found", hint=_SEE)

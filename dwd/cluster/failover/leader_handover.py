@@ -62,7 +62,7 @@ class LeaderHandover:
                 return
             moves = moves_away(groups, going, self.willing()) or moves_away(groups, going, self.takers())
             if not await self._round(job, moves):
-                await job.report(blocker=f"no other voter takes over {listed(left)}: see `dwctl raft status`")
+                await job.report(blocker=f"another voter to take over {listed(left)}: see `dwctl raft status`")
                 await job.wait(POLL_SECONDS)
 
     async def back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
@@ -92,7 +92,7 @@ class LeaderHandover:
                 try:
                     took[move] = await self._hand_over(move)
                 except DwError as error:
-                    _log.info("leadership not handed over", group=move.group, error=str(error))
+                    _log.info("leadership transfer failed", group=move.group, error=str(error))
 
         await job.wait(0)  # raises where the lease is gone
         await asyncio.gather(*(work(shards) for _ in range(AT_ONCE)))

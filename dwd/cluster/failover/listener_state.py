@@ -41,7 +41,7 @@ class ListenerState:
             return "this node is stopping"
         if self.admission() is Admission.OPEN:
             return ""
-        return "this node is failed over; `dwctl failover node NODE --return` takes it back"
+        return "this node is failed over; run `dwctl failover node NODE --return` to fail back"
 
     def count(self, requests: Callable[[], int]) -> None:
         """Adds a listener's count of requests in progress."""

@@ -106,7 +106,7 @@ class BalancerWorker:
         kind, arguments = decision.action.job_kind, decision.arguments
         event = RecordEvent(
             kind="shard.decided",
-            text=f"The {seen.rules.mode} mode saw {decision.seen}, so shard {decision.shard} is to {decision.aim}",
+            text=f"Shard {decision.shard} will {decision.aim} ({seen.rules.mode} mode): {decision.seen}",
             about=(subjects.group(decision.shard),),
         )
         try:

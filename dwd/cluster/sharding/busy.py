@@ -56,4 +56,4 @@ def in_the_way(job: JobRow, group: GroupId) -> Conflict:
     """Returns the error for whoever finds that job at work on a shard."""
     name = job_name(job.job)
     hint = f"wait for it with `dwctl job watch {name}`, or cancel it"
-    return Conflict("shard.busy", f"{job.kind} concerns shard {group} and is under way: job {name}", hint=hint)
+    return Conflict("shard.busy", f"{job.kind} is in progress on shard {group}: job {name}", hint=hint)

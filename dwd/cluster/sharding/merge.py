@@ -32,14 +32,16 @@ class MergeKind:
         left, start, cut = shard_named(arguments, topology.shard_map)
         right = next((one.group for one in topology.shard_map.ranges if one.start == cut), None)
         if right is None or (span := topology.shard_map.span_of(right)) is None:
-            hint = "name the left one of two neighbours; see `dwctl shard list`"
-            raise InvalidArgument("shard.no_neighbour", f"shard {left} is the last one", hint=hint)
+            hint = "specify the left one of two adjacent shards; see `dwctl shard list`"
+            raise InvalidArgument(
+                "shard.no_neighbour", f"shard {left} is the last shard and has no right neighbor", hint=hint
+            )
         await steps.require_free(topology, (left, right))
         if restore := next((row for row in steps.meta.view.live_jobs() if row.kind == RESTORE_KIND), None):
             hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
-            raise Conflict(SHARD_BUSY, "a restore is under way, and a merge would make it fail", hint=hint)
+            raise Conflict(SHARD_BUSY, "a restore is in progress, and a merge would make it fail", hint=hint)
         if steps.meta.view.has_records(UNFINISHED_RESTORES):
-            message = "a restore is unfinished, and a merge would forget what clients have deleted since it began"
+            message = "a restore is unfinished, and a merge would lose track of objects deleted since it started"
             raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")
         counts = [await steps.meta.read_group(one, GetCounts(), deadline=steps.soon()) for one in (left, right)]
         objects, blocks = sum(one.objects for one in counts), sum(one.blocks for one in counts)
@@ -47,16 +49,19 @@ class MergeKind:
         if large and not force:
             raise SafetyRefused(
                 "shard.too_large",
-                f"shards {left} and {right} have {objects:,} objects and {blocks:,} blocks, too many to join quickly",
-                hint="their requests would wait for seconds and might fail; --force merges them all the same",
+                f"shards {left} and {right} have {objects:,} objects and {blocks:,} blocks, too many to merge quickly",
+                hint="pass --force to merge anyway; requests would stall for seconds and might fail",
             )
         return JobPlan(
             steps=(RESERVE, SWITCH),
             lines=(
                 f"merge shards {left} and {right}",
-                f"a new shard takes their place on the nodes of shard {left}; requests wait while it is made",
+                f"a new shard replaces them on the nodes of shard {left}; requests wait while it is created",
             ),
-            warnings=(*(["requests may fail while so many rows are joined"] if large else []), *backup_warnings(steps)),
+            warnings=(
+                *(["requests may fail while this many rows are merged"] if large else []),
+                *backup_warnings(steps),
+            ),
             estimates=(f"{objects:,} objects",),
             details=to_json(Details(parents=(left, right), start=start, end=span[1])),
         )

@@ -59,9 +59,9 @@ class Details:
 
 
 _REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
-    LEARN: ("{target} gets a replica", lambda shard, move: shard.members.on_node(move.target) is not None),
-    CHANGE: ("{target} catches up", lambda shard, move: move.target in shard.voters),
-    REMOVE: ("{source} gives up its replica", lambda shard, move: shard.members.on_node(move.source) is None),
+    LEARN: ("a replica on {target}", lambda shard, move: shard.members.on_node(move.target) is not None),
+    CHANGE: ("{target} to catch up", lambda shard, move: move.target in shard.voters),
+    REMOVE: ("removal of the replica on {source}", lambda shard, move: shard.members.on_node(move.source) is None),
 }
 """For each step that waits: what it waits for, in words and as a test."""
 
@@ -78,7 +78,9 @@ class MoveKind:
         number = parse_number(arguments.get("shard", ""))
         if number is None or "from" not in arguments or set(arguments) - {"shard", "from", "to"}:
             hint = "for example: dwctl shard move 1 --from n1 --to n6"
-            raise InvalidArgument("shard.move_arguments", "a move takes `shard`, `from` and perhaps `to`", hint=hint)
+            raise InvalidArgument(
+                "shard.move_arguments", "a move requires `shard` and `from`; `to` is optional", hint=hint
+            )
         topology = self._meta.view.topology()
         group = GroupId(number)
         topology.shard_map.require(group)
@@ -109,7 +111,7 @@ class MoveKind:
         shard, topology = await self._look(move), self._meta.view.topology()
         source, target = node_name(topology, move.source), node_name(topology, move.target)
         if move.target not in shard.voters or move.source in shard.voters:
-            raise Conflict("shard.move_undone", f"the vote has gone back from {target}", hint=_see(move.group))
+            raise Conflict("shard.move_undone", f"{target} is no longer a voter of the shard", hint=_see(move.group))
         job.conclude(f"shard {move.group} has moved from {source} to {target}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -163,16 +165,18 @@ def _fit_target(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     """Raises NotFound, InvalidArgument, SafetyRefused."""
     name, group = node_name(topology, source), shard.group
     if source not in shard.voters:
-        raise NotFound("shard.no_voter", f"{name} is no voter of shard {group}", hint=_see(group))
+        raise NotFound("shard.no_voter", f"{name} is not a voter of shard {group}", hint=_see(group))
     if shard.voters == (source,) and (target is None or not force):
         message = f"{name} is the last voter of shard {group}, which would stop if either node failed during the move"
-        hint = "add nodes first" + ("" if target is None else ", or override: --force")
+        hint = "add nodes first" + ("" if target is None else ", or pass --force")
         raise SafetyRefused("shard.last_voter", message, hint=hint)
     if target is None:
-        raise SafetyRefused("shard.no_target", f"every node that works holds shard {group}", hint="add a node first")
+        raise SafetyRefused(
+            "shard.no_target", f"every available node already has a replica of shard {group}", hint="add a node first"
+        )
     name = node_name(topology, target)
     if target in shard.voters:
-        raise InvalidArgument("shard.target_votes", f"{name} is a voter of shard {group} already", hint=_see(group))
+        raise InvalidArgument("shard.target_votes", f"{name} is already a voter of shard {group}", hint=_see(group))
     if not _takes(topology, target):
         raise SafetyRefused("shard.bad_target", f"{name} is down, drained or failed over", hint="see `dwctl node list`")
     return target
@@ -184,7 +188,7 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
     _require_no_resharding(topology, group)
     if shard.members.is_joint or not settled:
-        hint = f"wait until `dwctl raft status {group}` shows nothing to do"
+        hint = f"wait until `dwctl raft status {group}` shows no pending changes"
         raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
     wish = pins.Pin(group=group, roles=roles)
@@ -195,10 +199,10 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     old, new = node_name(topology, source), node_name(topology, target)
     stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
     if stays_pinned and pinned is None:
-        message = f"with {new} for {old}, shard {group} would be spread worse than the cluster wants it"
+        message = f"replacing {old} with {new} would spread shard {group} worse than the cluster requires"
         if not force:
-            raise SafetyRefused("shard.worse_spread", message, hint="choose a node of another zone, or say --force")
-        warnings = (*warnings, f"forced: {message}; it stays pinned until `dwctl raft member auto {group}`")
+            raise SafetyRefused("shard.worse_spread", message, hint="choose a node in another zone, or pass --force")
+        warnings = (*warnings, f"forced: {message}; it stays pinned until you run `dwctl raft member auto {group}`")
     during = pins.encode_pin(wish)
     details = Details(
         group=group,
@@ -212,16 +216,16 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     voters = ", ".join(sorted(node_name(topology, node) for node in {*shard.voters, target} - {source}))
     return JobPlan(
         steps=STEPS,
-        lines=(f"the replica of shard {group} on {old} moves to {new}", f"voters afterwards: {voters}"),
+        lines=(f"the replica of shard {group} on {old} moves to {new}", f"voters after the move: {voters}"),
         warnings=warnings,
-        estimates=(f"the rows of {shard.objects:,} objects are copied; their bytes stay where they are",),
+        estimates=(f"the metadata of {shard.objects:,} objects is copied; object data does not move",),
         details=to_json(details),
     )
 
 
 def _require_no_resharding(topology: Topology, group: GroupId) -> None:
     if topology.shard_map.resharding_of(group):  # it may outlast a job that was cancelled
-        raise Conflict("shard.busy", f"shard {group} is in a split or merge that has not ended", hint="try again soon")
+        raise Conflict("shard.busy", f"shard {group} is being split or merged", hint="try again soon")
 
 
 def _trouble(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
@@ -229,7 +233,7 @@ def _trouble(topology: Topology, shard: ShardFacts, move: Details) -> Conflict |
     if topology.setting(pins.setting_of(move.group)) != move.during:
         return _overruled(move.group)
     if move.target not in shard.voters and not _takes(topology, move.target):
-        message = f"{node_name(topology, move.target)} went down or away before it had caught up"
+        message = f"{node_name(topology, move.target)} became unavailable before it caught up"
         return Conflict("shard.target_gone", message, hint="the shard keeps its members; move it to another node")
     return None
 
@@ -255,12 +259,14 @@ def _nodes(shard: ShardFacts) -> tuple[NodeId, ...]:
 
 
 def _see(group: GroupId) -> str:
-    return f"`dwctl shard show {group}` names its voters"
+    return f"run `dwctl shard show {group}` to list its voters"
 
 
 def _overruled(group: GroupId) -> Conflict:
-    return Conflict("shard.move_overruled", f"the members of shard {group} were changed meanwhile", hint=_see(group))
+    return Conflict(
+        "shard.move_overruled", f"the members of shard {group} were changed during the move", hint=_see(group)
+    )
 
 
 def _leaderless(group: GroupId) -> Unavailable:
-    return Unavailable("shard.no_leader", f"shard {group} has no leader now", hint=f"see `dwctl raft status {group}`")
+    return Unavailable("shard.no_leader", f"shard {group} has no leader", hint=f"see `dwctl raft status {group}`")

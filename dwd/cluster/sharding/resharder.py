@@ -114,7 +114,7 @@ class Resharder:
         if trouble and not self._is_switching():
             raise trouble[0]
         if trouble:
-            _log.warning("a split or merge is held up", code=trouble[0].code, error=trouble[0].message)
+            _log.warning("split or merge is blocked", code=trouble[0].code, error=trouble[0].message)
             return Progress.THROTTLED
         return Progress.BUSY if copying else Progress.IDLE
 
@@ -186,7 +186,7 @@ class Resharder:
             copies = [await self._with_mirrors(parent, partial(Mirrors.finish, child=child)) for parent in one.parents]
             await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
-            _log.info("shard founded", group=child, parents=one.parents)
+            _log.info("shard created", group=child, parents=one.parents)
         return True
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
@@ -251,7 +251,7 @@ def _noting(trouble: list[DwError]) -> Iterator[None]:
     except InvariantViolation:
         raise
     except (Unavailable, DeadlineExceeded, OutcomeUnknown) as error:
-        _log.debug("a split or merge waits", code=error.code, error=error.message)
+        _log.debug("split or merge is waiting", code=error.code, error=error.message)
     except DwError as error:
         trouble.append(error)
 
@@ -266,4 +266,4 @@ def _harmlessly(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
         return work(mirrors)
     except StorageFailed as error:
         mirrors.discard()
-        raise Busy(error.code, error.message, hint="make room in the data directory, or cancel the job") from error
+        raise Busy(error.code, error.message, hint="free up space in the data directory, or cancel the job") from error

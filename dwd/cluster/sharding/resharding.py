@@ -72,7 +72,7 @@ class Steps:
             if job := busy.job_on(self.meta.view, parent):
                 raise busy.in_the_way(job, parent)
             if topology.shard_map.resharding_of(parent) is not None:
-                raise _busy(parent, "is in a split or merge that has not ended")
+                raise _busy(parent, "is being split or merged")
             present = decode_configuration((await self._fit(parent)).configuration)
             if away := _away(topology, [one.node for one in data_voters(present).members]):
                 raise _voter_away(parent, away)
@@ -104,7 +104,7 @@ class Steps:
             if _resharding_of(job, topology) is None:  # this node's copy may be from before the reservation
                 topology = await self.topology()
         if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
-            raise Conflict("shard.called_off", "it was called off, and nothing has changed", hint="start it again")
+            raise Conflict("shard.called_off", "the operation was aborted; nothing was changed", hint="start it again")
 
     async def wait_for_trim(self, job: RunningJob) -> None:
         """The step TRIM. Their leaders trim the children, whether or not this waits."""
@@ -127,7 +127,9 @@ class Steps:
         """Returns the children, once each has answered."""
         children = await self.children(job)
         if set(children) & set(details_of(job).parents):
-            raise Conflict("shard.not_replaced", "the map still has the old shard", hint="start the job again")
+            raise Conflict(
+                "shard.not_replaced", "the shard map still contains the old shard", hint="start the job again"
+            )
         for child in children:
             await self._standing(child)
         return children
@@ -139,7 +141,7 @@ class Steps:
         if away or (waiting and self._clock.monotonic() > patience):
             if not await call_off(self.meta, one, deadline=self.soon()):
                 return True
-            hint = "`dwctl worker list` says what keeps the worker shards.reshard from it"
+            hint = "run `dwctl worker list` to see what is blocking the worker shards.reshard"
             raise _voter_away(one.parents[0], away) if away else SafetyRefused("shard.not_ready", waiting, hint=hint)
         if waiting:
             await job.report(blocker=waiting)
@@ -153,13 +155,13 @@ class Steps:
         try:
             standing = await self._standing(parent)
         except WrongShard as error:
-            raise _busy(parent, "was split or merged meanwhile") from error
+            raise _busy(parent, "has just been split or merged") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
             raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
         if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
-            raise _busy(parent, "has a later version than control, as while an upgrade is rolled back")
+            raise _busy(parent, "has a newer version than the control group, as happens during an upgrade rollback")
         if standing.trimming or standing.closed_for:
-            raise _busy(parent, "still trims after its split" if standing.trimming else "is being replaced")
+            raise _busy(parent, "is still being trimmed after its split" if standing.trimming else "is being replaced")
         return standing
 
     async def _standing(self, group: GroupId) -> ShardStanding:
@@ -179,7 +181,12 @@ def backup_warnings(steps: Steps) -> tuple[str, ...]:
     """Until an upgrade from 1.1 is finalized, backups track shards by id, and new shards make them start over."""
     if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
-    return ("backups take a new base; a continuous one cannot restore to the moments until that is done",)
+    return (
+        (
+            "backups will take a new base; a continuous backup cannot restore to a time between this change and that "
+            "base"
+        ),
+    )
 
 
 def _resharding_of(job: RunningJob, topology: Topology) -> Resharding | None:
@@ -197,12 +204,12 @@ def _waiting_for(topology: Topology, voters: Sequence[NodeId], done: Sequence[No
 
 
 def _busy(group: GroupId, what: str) -> Conflict:
-    return Conflict(SHARD_BUSY, f"shard {group} {what}", hint=f"try again after that; see `dwctl shard show {group}`")
+    return Conflict(SHARD_BUSY, f"shard {group} {what}", hint=f"try again later; see `dwctl shard show {group}`")
 
 
 def _voter_away(group: GroupId, names: Sequence[str]) -> SafetyRefused:
     return SafetyRefused(
         "shard.voter_down",
-        f"a voter of shard {group} is down ({', '.join(names)}), so new shards would begin with a copy too few",
+        f"a voter of shard {group} is down ({', '.join(names)}), so the new shards would be under-replicated",
         hint="start the node, or move the shard away from it with `dwctl shard move`",
     )

@@ -42,15 +42,17 @@ class SplitKind:
         await steps.require_free(topology, (shard,))
         cut = await self._cut(arguments, shard)
         if not start < cut < end:
-            hint = f"`dwctl shard show {shard}` says which keys it has"
-            raise InvalidArgument("shard.outside", f"{key_text(cut)} does not lie inside shard {shard}", hint=hint)
+            hint = f"run `dwctl shard show {shard}` to see its key range"
+            raise InvalidArgument(
+                "shard.outside", f"{key_text(cut)} is outside the key range of shard {shard}", hint=hint
+            )
         counts = await steps.meta.read_group(shard, GetCounts(), deadline=steps.soon())
-        median = () if AT in arguments else (f"the median is {key_text(cut)} now",)
+        median = () if AT in arguments else (f"the current median is {key_text(cut)}",)
         return JobPlan(
             steps=(RESERVE, SWITCH, TRIM),
             lines=(
                 f"split shard {shard} at {'the median of its keys' if median else key_text(cut)}",
-                "two new shards take its place on the same nodes; requests wait a moment for them",
+                "two new shards replace it on the same nodes; requests pause briefly",
             ),
             warnings=backup_warnings(steps),
             estimates=(*median, f"{counts.objects:,} objects; each voter copies the shard's database twice"),
@@ -70,7 +72,7 @@ class SplitKind:
     async def verify(self, job: RunningJob) -> None:
         children = await self._steps.verify(job)
         if len(children) != 2:  # the job was paused, and others have split or merged the children
-            return job.conclude(f"Shard {details_of(job).parents[0]} was split, and its halves have changed since.")
+            return job.conclude(f"Shard {details_of(job).parents[0]} was split, and the new shards have changed since.")
         span = self._steps.meta.view.topology().shard_map.span_of(children[-1])
         at = "" if span is None else f" at {key_text(span[0])}"
         return job.conclude(
@@ -87,8 +89,11 @@ class SplitKind:
         if not median.key:
             raise InvalidArgument(
                 "shard.nothing_to_split",
-                f"shard {shard} has {'one key' if median.keys else 'no objects'}, so there are no halves",
-                hint="to split it ahead of its objects, say where: --at BUCKET/KEY",
+                (
+                    f"shard {shard} has {'only one key' if median.keys else 'no objects'}, so it cannot be split "
+                    "at the median"
+                ),
+                hint="pass --at BUCKET/KEY to split it in advance",
             )
         return median.key
 
@@ -100,5 +105,5 @@ def _shard_key(text: str) -> bytes:
     except ValueError:
         key, fits = b"", False
     if not fits:
-        raise InvalidArgument("shard.arguments", f"{AT} is a bucket, a NUL and a key, in UTF-8 and then in hex")
+        raise InvalidArgument("shard.arguments", f"{AT} must be a bucket, a NUL and a key, as hex-encoded UTF-8")
     return key

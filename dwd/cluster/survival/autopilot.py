@@ -52,7 +52,7 @@ class Autopilot:
         found = self._dead()
         due = [one.row for one in found if not one.waits_for]
         objections = {row.node: await self._objection(row) for row in due[:PLANNED_MAX]}
-        later = "nodes that have been dead longer come first"
+        later = "nodes that have been down longer are removed first"
         return [one if one.waits_for else replace(one, waits_for=objections.get(one.row.node, later)) for one in found]
 
     async def work(self) -> Progress:
@@ -67,7 +67,7 @@ class Autopilot:
         for row in due[:PLANNED_MAX]:
             self._waiting_since = now
             if objection := await self._objection(row):
-                await self._record_event("autopilot.refused", row, f"Autopilot leaves {row.name} alone: {objection}")
+                await self._record_event("autopilot.refused", row, f"Autopilot did not remove {row.name}: {objection}")
             else:
                 await self._remove(row)
                 break
@@ -81,7 +81,10 @@ class Autopilot:
         page = await self._jobs.page(over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._soon())
         for job in page.jobs:
             if job.over and job.arguments == arguments_of(arguments) and job.created > row.liveness_since:
-                return f"its removal was {job.state.name.lower()} (job {job_name(job.job)}), so it is left to operators"
+                return (
+                    f"an earlier removal ended as {job.state.name.lower()} (job {job_name(job.job)}), so an "
+                    "operator must remove it"
+                )
         try:
             await self._jobs.plan(RemoveKind.name, arguments, force=False)
         except (SafetyRefused, Conflict) as refusal:
@@ -95,7 +98,7 @@ class Autopilot:
         if any(one.row == row and not one.waits_for for one in still):
             since = format_time(stamp_ms(row.liveness_since))
             await self._record_event(
-                "autopilot.decided", row, f"Autopilot removes {row.name}, which has been down since {since}"
+                "autopilot.decided", row, f"Autopilot is removing {row.name}, which has been down since {since}"
             )
             await self._jobs.start(
                 RemoveKind.name, {"node": row.name}, agreed="", force=False, asked_by=ASKER, deadline=self._soon()

@@ -44,8 +44,8 @@ class Maintenance:
         if not 0 < seconds <= SECONDS_MAX:
             raise InvalidArgument(
                 "node.maintenance_time",
-                "a maintenance lasts from 1 second to 7 days",
-                hint="drain a node that will be away for longer: `dwctl node drain NODE`",
+                "maintenance must last between 1 second and 7 days",
+                hint="for a longer outage, run `dwctl node drain NODE`",
             )
         notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
         for row in nodes:
@@ -87,7 +87,7 @@ class Maintenance:
         ran_out, about = bool(absence.notice.seconds), subjects.node(row.name)
         event = RecordEvent(
             kind=ENDED,
-            text=f"The maintenance of {row.name} {'ran out' if ran_out else 'was ended'}",
+            text=f"Maintenance of {row.name} {'expired' if ran_out else 'was ended'}",
             about=(about,),
             causes=(Cause(about=about, kinds=(BEGAN,)),),
             by="" if ran_out else absence.notice.by,

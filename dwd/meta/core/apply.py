@@ -7,6 +7,7 @@ Invariants:
 * commands are judged by the group's active version (dwd.meta.core.versions), never by what the binary knows; one that
   came with a later version is refused before it finds no table of its own (dwd.meta.core.command_versions);
 * a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions);
+* refusals are stored in sessions and hashed, so their words never change (dwd.meta.core.stored_texts rewords them);
 * a closed shard changes no row, not even of a session: its children know what it has carried out.
 """
 
@@ -121,7 +122,7 @@ class ControlCommands:
 
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, ControlCommand):
-            raise InvariantViolation(f"{type(command).__name__} is no command of control")
+            raise InvariantViolation(f"{type(command).__name__} is not a control group command")
         return control_apply.apply(self.control, command, at, self._fence)
 
     def is_closed(self) -> bool:
@@ -147,7 +148,7 @@ class ShardCommands:
 
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, ShardCommand):
-            raise InvariantViolation(f"{type(command).__name__} is no command of a shard")
+            raise InvariantViolation(f"{type(command).__name__} is not a shard command")
         receipt = shard_apply.apply(self.shard, command, at)
         if self.shard.history.touched:
             self.shard.history.record(at)
@@ -179,7 +180,7 @@ class AuditCommands:
 
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, TrailCommand):
-            raise InvariantViolation(f"{type(command).__name__} is no command of the audit trail")
+            raise InvariantViolation(f"{type(command).__name__} is not an audit log command")
         return trail_apply.apply(self._tx, command, at)
 
     def is_closed(self) -> bool:

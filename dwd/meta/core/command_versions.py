@@ -115,7 +115,7 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 def too_early(what: str, needed: int) -> Conflict:
     """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
     series = next((one.name for one in SERIES if one.version >= needed), "")
-    hint = f"upgrade every node to {f'dwd {series}' if series else 'a later dwd'}, then run `dwctl upgrade finalize`"
+    hint = f"upgrade every node to {f'dwd {series}' if series else 'a newer dwd'}, then run `dwctl upgrade finalize`"
     if series == SERIES[0].name:
-        hint = "it becomes active by itself once every node runs a daemon that knows it; try again then"
-    return Conflict(TOO_EARLY, f"{what} needs version {needed} of its group, which is not active yet", hint=hint)
+        hint = "upgrade every node, then retry; the version is activated automatically"
+    return Conflict(TOO_EARLY, f"{what} requires group version {needed}, which is not active yet", hint=hint)

@@ -79,8 +79,8 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
     rotten = [m for m in members if m.said is not None and m.said.rot and not m.said.quarantined]
     disputed = ""
     if rotten or len(counts) > 1:
-        said = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "rows that are not as written"
-        disputed = f"{said} among {len(voters)} voters with data, and no majority to tell which is right"
+        said = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "corrupt rows"
+        disputed = f"found {said} among {len(voters)} data voters, and no majority agrees on the correct state"
     return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
 
 
@@ -91,5 +91,5 @@ def _fault(said: StateReport, right: bytes, index: int) -> str:
     if said.rot:
         return said.rot
     if said.digest and said.digest != right:
-        return f"the state at index {index} is not that of the majority"
+        return f"the state at index {index} differs from the majority"
     return ""

@@ -205,11 +205,11 @@ def outstanding(wanted: Desired, present: Configuration) -> tuple[tuple[NodeId, 
         if role is wish:
             continue
         if wish is None:
-            found.append((node, "is to leave"))
+            found.append((node, "will be removed"))
         elif role is None:
-            found.append((node, f"is to become a {wish.name.lower()}"))
+            found.append((node, f"will be added as a {wish.name.lower()}"))
         else:
-            found.append((node, f"is to become a {wish.name.lower()}, is a {role.name.lower()}"))
+            found.append((node, f"will change from {role.name.lower()} to {wish.name.lower()}"))
     return tuple(found)
 
 

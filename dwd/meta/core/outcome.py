@@ -37,4 +37,4 @@ def decode_outcome(encoded: bytes) -> Outcome:
         return Receipt(index=LogIndex(index), stamp=Stamp(stamp), existed=existed, size=size, count=count, more=more)
     if encoded[:1] == bytes((_ERROR_TAG,)):
         return wire.decode(encoded[1:])
-    raise Corrupt("meta.outcome_malformed", f"{len(encoded)} bytes are no outcome of a command")
+    raise Corrupt("meta.outcome_malformed", f"cannot decode a command result of {len(encoded)} bytes")

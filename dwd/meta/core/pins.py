@@ -80,8 +80,8 @@ def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
     if present is not None and not (listens and role is not MemberRole.LEARNER):
         raise AlreadyExists(
             "raft.member_exists",
-            f"node {name} is a {present.name.lower()} of group {pin.group} already",
-            hint="`dwctl raft member promote` and `demote` change what it is",
+            f"node {name} is already a {present.name.lower()} of group {pin.group}",
+            hint="use `dwctl raft member promote` or `demote` to change its role",
         )
     return Pin(group=pin.group, roles={**pin.roles, node: role})
 
@@ -89,14 +89,14 @@ def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
 def promote(pin: Pin, node: NodeId, *, name: str) -> Pin:
     """To voter. Raises NotFound, AlreadyExists."""
     if _role(pin, node, name) is MemberRole.VOTER:
-        raise AlreadyExists("raft.voter_exists", f"node {name} votes in group {pin.group} already")
+        raise AlreadyExists("raft.voter_exists", f"node {name} is already a voter of group {pin.group}")
     return Pin(group=pin.group, roles={**pin.roles, node: MemberRole.VOTER})
 
 
 def demote(pin: Pin, node: NodeId, *, name: str) -> Pin:
     """To learner. Raises NotFound, AlreadyExists."""
     if _role(pin, node, name) is MemberRole.LEARNER:
-        raise AlreadyExists("raft.learner_exists", f"node {name} only listens in group {pin.group} already")
+        raise AlreadyExists("raft.learner_exists", f"node {name} is already a learner of group {pin.group}")
     return Pin(group=pin.group, roles={**pin.roles, node: MemberRole.LEARNER})
 
 
@@ -106,8 +106,8 @@ def remove(pin: Pin, node: NodeId, *, name: str) -> Pin:
     if pin.group == CONTROL_GROUP:
         raise SafetyRefused(
             "raft.control_everywhere",
-            "every node of the cluster holds a copy of control and reads it",
-            hint="take its vote with `dwctl raft member demote 0 NODE`",
+            "every node must keep a replica of the control group",
+            hint="run `dwctl raft member demote 0 NODE` to make it a learner instead",
         )
     return Pin(group=pin.group, roles={n: role for n, role in pin.roles.items() if n != node})
 
@@ -117,8 +117,8 @@ def _role(pin: Pin, node: NodeId, name: str) -> MemberRole:
     if role is None:
         raise NotFound(
             "raft.no_member",
-            f"node {name} is no member of group {pin.group}",
-            hint=f"`dwctl raft member list {pin.group}` shows them",
+            f"node {name} is not a member of group {pin.group}",
+            hint=f"run `dwctl raft member list {pin.group}` to list the members",
         )
     return role
 
@@ -131,7 +131,7 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
     if not after.of(MemberRole.VOTER):
         raise SafetyRefused(
             "raft.last_voter",
-            f"group {after.group} would have nobody left who votes and holds its data",
+            f"group {after.group} would have no voter that stores its data",
             hint="add or promote another node first",
         )
     answering = [node for node in voters if node in reachable]
@@ -139,19 +139,24 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
     if len(answering) < majority:
         raise SafetyRefused(
             "raft.quorum_at_risk",
-            f"of the {len(voters)} voters that group {after.group} would have, {len(answering)} answer and "
-            f"{majority} are needed",
-            hint="bring voters back first; if they are gone for good, see `dwctl cluster recover plan`",
+            (
+                f"group {after.group} would have {len(voters)} voters, of which {len(answering)} are reachable; a "
+                f"quorum needs {majority}"
+            ),
+            hint="bring the voters back online; if they are permanently lost, see `dwctl cluster recover plan`",
         )
     had, have = _losses(len(before.voters())), _losses(len(voters))
     if have < had and not force:
         raise SafetyRefused(
             "raft.fewer_losses",
-            f"group {after.group} would have {len(voters)} voters and survive the loss of {have} instead of {had}",
-            hint="add a voter first, or say --force",
+            (
+                f"group {after.group} would have {len(voters)} voters, and the failures it tolerates would drop "
+                f"from {had} to {have}"
+            ),
+            hint="add a voter first, or pass --force",
         )
     if len(voters) % 2 == 0:
-        return (f"{len(voters)} voters survive no more losses than {len(voters) - 1}: an odd number is better",)
+        return (f"{len(voters)} voters tolerate no more failures than {len(voters) - 1}; use an odd number",)
     return ()
 
 
@@ -164,5 +169,5 @@ def role_named(name: str) -> MemberRole:
     found = next((role for role in MemberRole if role.name.lower() == name), None)
     if found is None:
         known = ", ".join(role.name.lower() for role in MemberRole)
-        raise InvalidArgument("raft.no_role", f"no member can be a {name[:40]!r}", hint=f"one of {known}")
+        raise InvalidArgument("raft.no_role", f"{name[:40]!r} is not a valid role", hint=f"use one of: {known}")
     return found

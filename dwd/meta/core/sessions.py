@@ -71,7 +71,11 @@ class Sessions:
         session was forgotten after it, which may have been this one; the error's `index` will do for another id.
         """
         if session not in self._sessions and known < self._forgot:
-            raise Conflict("meta.session_stale", "sessions were forgotten after this one was begun", index=int(index))
+            raise Conflict(
+                "meta.session_stale",
+                "the session registration is stale: sessions have been evicted since it was sent",
+                index=int(index),
+            )
         for idle in [s for s, row in self._sessions.items() if row.used < index - SESSION_IDLE_ENTRIES]:
             self._remove(idle, index)
         if session not in self._sessions and len(self._sessions) >= SESSIONS_MAX:
@@ -100,9 +104,9 @@ class Sessions:
             for old in [s for s in row.results if s < lowest]:
                 del row.results[old]
         if sequence < row.lowest:
-            raise Conflict("meta.sequence_acknowledged", f"sequence {sequence} was acknowledged before")
+            raise Conflict("meta.sequence_acknowledged", f"sequence {sequence} was already acknowledged")
         if sequence >= row.lowest + WINDOW_MAX:
-            raise Busy("meta.session_window", f"a session may have {WINDOW_MAX} commands without an answer")
+            raise Busy("meta.session_window", f"a session can have at most {WINDOW_MAX} pending commands")
         return row.results.get(sequence)
 
     def remember(self, session: int, sequence: int, outcome: bytes) -> None:

@@ -39,8 +39,8 @@ def _raise(tx: Tx, known: Versions, active: int, command: SetVersion, at: At) ->
     if wanted > known.newest:
         raise VersionRefused(
             "meta.version_newer",
-            f"the group's active version becomes {wanted}, this daemon knows {known.oldest} to {known.newest}",
-            hint="upgrade the dwd binary of this node",
+            f"the group is moving to version {wanted}, but this daemon supports only {known.oldest} to {known.newest}",
+            hint="upgrade the dwd binary on this node",
         )
     if wanted > AUTOMATIC:
         if command.checksum not in {"", known.checksum(wanted)}:

@@ -120,7 +120,7 @@ class LeasedJob:
     ) -> None:
         self._require()
         if cursor is not None and len(cursor) > CURSOR_BYTES_MAX:
-            raise InvalidArgument("job.cursor", f"a cursor has up to {CURSOR_BYTES_MAX} bytes, not {len(cursor)}")
+            raise InvalidArgument("job.cursor", f"a cursor must be at most {CURSOR_BYTES_MAX} bytes, not {len(cursor)}")
         self._done = self._done if done is None else done
         self._total = self._total if total is None else total
         self._cursor = self._cursor if cursor is None else cursor
@@ -180,7 +180,7 @@ class LeasedJob:
         async with self._writing:
             with _leaving(self):
                 await self._meta.control(command, deadline=self._deadline())
-            self._lost = "is over"
+            self._lost = "has finished"
 
     async def keep(self) -> None:
         """Write what was reported, or renew the lease, when it is time. Raises LeaseLost."""
@@ -192,7 +192,7 @@ class LeasedJob:
     async def give_back(self, *, seconds: float) -> None:
         """Another node may go on at once. Raises what proposing raises."""
         self._require()
-        self._lost = "was given back"
+        self._lost = "was released by this node"
         async with self._writing:
             await self._meta.control(self._command(lease_ms=0), deadline=self._clock.monotonic() + seconds)
 
@@ -204,7 +204,7 @@ class LeasedJob:
     def lost(self) -> str:
         """Why it is no longer this node's to run; empty while it is."""
         if not self._lost and self._clock.monotonic() >= self._until:
-            self._lost = "could not be kept: nobody took its reports"
+            self._lost = "lost its lease: progress reports could not be committed"
         return self._lost
 
     @property
@@ -263,7 +263,7 @@ def _leaving(job: LeasedJob) -> Iterator[None]:
     except Conflict as error:
         if error.code != FENCED:
             raise
-        job.lose("is no longer run here")
+        job.lose("no longer runs on this node")
         raise LeaseLost(error.code, error.message) from error
 
 

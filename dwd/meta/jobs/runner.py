@@ -42,36 +42,36 @@ LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load"})
 
 _ENDED = metrics.counter(
     "dwd.jobs.ended",
-    "Jobs that a runner of this node ended, by kind and state",
+    "Jobs that finished on this node, by kind and state",
     "{job}",
     labels=("kind", "state"),
     needed_by=Audience.ON_CALL,
 )
 _LEASES = metrics.counter(
     "dwd.jobs.leases",
-    "Leases of jobs taken by this node, by kind",
+    "Job leases acquired by this node, by kind",
     "{lease}",
     labels=("kind",),
     needed_by=Audience.DEVELOPERS,
 )
 _LOST = metrics.counter(
     "dwd.jobs.leases_lost",
-    "Leases that this node lost or gave back before the job's end",
+    "Job leases that this node lost or released before the job finished",
     "{lease}",
     labels=("kind",),
     needed_by=Audience.ON_CALL,
 )
-_RUNNING = metrics.gauge("dwd.jobs.running", "Jobs that this node runs", "{job}", needed_by=Audience.ON_CALL)
+_RUNNING = metrics.gauge("dwd.jobs.running", "Jobs running on this node", "{job}", needed_by=Audience.ON_CALL)
 _PROGRESS = metrics.gauge(
     "dwd.jobs.progress",
-    "Share of its work that a job on this node has done",
+    "Completed fraction of a job running on this node",
     "1",
     labels=("kind", "job_id"),
     needed_by=Audience.ON_CALL,
 )
 _STEP_SECONDS = metrics.histogram(
     "dwd.jobs.step.duration",
-    "Time that this node took for a step of a job",
+    "Duration of job steps on this node",
     "s",
     (0.1, 1.0, 10.0, 60.0, 600.0, 3_600.0, 21_600.0, 86_400.0),
     labels=("kind",),
@@ -161,9 +161,9 @@ class JobRunner:
         for job in self._running.values():
             row = known.get(job.id)
             if row is None:
-                job.lose("is over")
+                job.lose("has finished")
             elif row.epoch > job.fence.epoch:
-                job.lose(f"is {row.state.name.lower()}" if not row.runner else "is run by another node")
+                job.lose(f"is {row.state.name.lower()}" if not row.runner else "is running on another node")
 
     def _mine(self, rows: tuple[JobRow, ...]) -> list[JobRow]:
         """Jobs that this node should ask for now."""
@@ -198,7 +198,7 @@ class JobRunner:
         self._running[row.job] = job
         _LEASES.add(kind=row.kind)
         _log.info(
-            "job taken",
+            "job lease acquired",
             job=job_name(row.job),
             kind=row.kind,
             step=row.step_name,
@@ -231,15 +231,15 @@ class JobRunner:
             except LeaseLost:
                 pass
             except DwError as error:
-                _log.warning("a job's report was refused", job=job_name(job.id), error=str(error))
+                _log.warning("job progress report rejected", job=job_name(job.id), error=str(error))
             if job.lost:
                 _LOST.add(kind=job.kind)
-                _log.info("job left", job=job_name(job.id), kind=job.kind, why=job.lost)
+                _log.info("job no longer runs on this node", job=job_name(job.id), kind=job.kind, why=job.lost)
                 return
             if job.admitted and await self._missing_right(job):
                 return  # whoever takes it next waits for that right
             if job.silent_seconds > self._options.stall:
-                _log.warning("a step stands still", job=job_name(job.id), kind=job.kind, step=job.step_name)
+                _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
                 return
 
     async def _give_back(self, job: LeasedJob) -> None:
@@ -248,9 +248,9 @@ class JobRunner:
             async with asyncio.timeout(GIVE_BACK_SECONDS):
                 await job.give_back(seconds=GIVE_BACK_SECONDS)
         except (DwError, TimeoutError) as error:
-            _log.info("a job could not be given back, its lease lapses", job=job_name(job.id), error=str(error))
+            _log.info("cannot release job; its lease will expire", job=job_name(job.id), error=str(error))
         else:
-            _log.info("job given back", job=job_name(job.id), kind=job.kind, step=job.step_name)
+            _log.info("job released", job=job_name(job.id), kind=job.kind, step=job.step_name)
 
     async def _body(self, job: LeasedJob, *, taken_over: bool) -> None:
         """The steps, the verification, the end."""
@@ -279,9 +279,12 @@ class JobRunner:
         except DwError as error:
             ended, failure = JobState.FAILED, error
         except Exception as error:  # noqa: BLE001 - a bug in one kind must neither end the runner nor be silent
-            _log.exception("a step met an unexpected error", job=job_name(job.id), kind=job.kind, step=job.step_name)
+            _log.exception("job step failed unexpectedly", job=job_name(job.id), kind=job.kind, step=job.step_name)
             told = f"{type(error).__name__}: {error}"
-            ended, failure = JobState.FAILED, DwError("job.unexpected", told, hint="the runner's log says more")
+            ended, failure = (
+                JobState.FAILED,
+                DwError("job.unexpected", told, hint="check the log of the node that ran the job"),
+            )
         await self._end(job, ended, failure)
 
     async def _declines(self, job: LeasedJob) -> bool:
@@ -292,7 +295,7 @@ class JobRunner:
             nodes = self._meta.view.topology().nodes
             others = any(row.node != self._node and row.liveness is Liveness.UP for row in nodes)
             if others and await self.is_unfit(job.kind, job.arguments):
-                _log.warning("this node lacks what a job needs", job=job_name(job.id), kind=job.kind)
+                _log.warning("this node lacks a resource that the job requires", job=job_name(job.id), kind=job.kind)
                 self._declined.add(job.id)
         return job.id in self._declined
 
@@ -315,7 +318,7 @@ class JobRunner:
             while blocker:
                 await job.report(blocker=blocker)
                 await job.wait(ADMISSION_SECONDS)
-                blocker = await self._blocker(job) or ("" if self._has_place() else "other jobs on its node")
+                blocker = await self._blocker(job) or ("" if self._has_place() else "other jobs on the same node")
         finally:
             self._held.discard(job.id)
         await job.report()
@@ -353,8 +356,8 @@ class JobRunner:
                     raise
                 failures = 1 if job.progress != before else failures + 1
                 before = job.progress
-                _log.info("a step is tried again", job=job_name(job.id), kind=job.kind, error=str(error))
-                await job.report(blocker=f"{error.message}; tried again")
+                _log.info("retrying job step", job=job_name(job.id), kind=job.kind, error=str(error))
+                await job.report(blocker=f"{error.message}; retrying")
                 if error.code in LOCAL_FAULTS and failures > 1:  # control answers, so another node can go on
                     self._declined.add(job.id)
                     raise LeaseLost(error.code, error.message) from error

@@ -47,8 +47,8 @@ class JobStore:
         if found is None:
             raise NotFound(
                 "job.no_such_kind",
-                f"there is no kind of job {kind[:64]!r}",
-                hint=f"there are: {', '.join(self.kinds)}",
+                f"unknown job kind {kind[:64]!r}",
+                hint=f"use one of: {', '.join(self.kinds)}",
             )
         deadline = self._clock.monotonic() + RESHARDING_SECONDS
         plan = await self._meta.following(lambda: found.plan(arguments, force=force), deadline=deadline)
@@ -74,7 +74,9 @@ class JobStore:
         deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
         if agreed not in {"", found}:
             raise Conflict(
-                "job.plan_changed", "the plan is no longer the one that was shown", hint="look at it anew, then start"
+                "job.plan_changed",
+                "the plan has changed since it was shown",
+                hint="review the new plan, then start the job again",
             )
         command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=found, asked_by=asked_by)
         receipt = await self._meta.control(command, deadline=deadline, fence=fence)
@@ -89,7 +91,7 @@ class JobStore:
         found = (await self._meta.read(GetJob(job=job), deadline=deadline)).job
         if found is None:
             raise NotFound(
-                "job.not_found", f"there is no job {job_name(job)}", hint="`dwctl job list --all` shows them"
+                "job.not_found", f"job {job_name(job)} not found", hint="run `dwctl job list --all` to list the jobs"
             )
         return found
 

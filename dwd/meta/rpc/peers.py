@@ -65,7 +65,7 @@ class GrpcPeers:
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
         for node, link in self._links.known():
             if node != leader:
-                link.give_up_groups({group}, "the group has another leader now")
+                link.give_up_groups({group}, "the group has a new leader")
 
     async def close(self) -> None:
         await self._links.close()
@@ -74,7 +74,7 @@ class GrpcPeers:
         try:
             link = self._links.to(node)
         except NotFound as error:
-            raise Unavailable("meta.node_unknown", "it is not known here where that node is") from error
+            raise Unavailable("meta.node_unknown", "the address of the node is unknown") from error
         request.milliseconds_left = max(1, int((deadline - self._clock.monotonic()) * 1000))
         with tracing.span("meta.forward", peer=hex_id(node), group=request.group) as span:
             request.traced = span is not None
@@ -104,7 +104,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
     def admit(self, group: GroupId) -> None:
         """Call it before each request. Raises Unavailable: the node is silent about the group, and one asks already."""
         if self._silence.includes(group) and any(asked.request.group == group for asked in self._awaited()):
-            raise Unavailable("meta.peer_silent", "the node says nothing about the group", group=group)
+            raise Unavailable("meta.peer_silent", "the node is not responding for this group", group=group)
         if self._looking is None:
             self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 
@@ -130,7 +130,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
             return
         # An overloaded node answers late, and requests that were given up would reach it a second time.
         if not self._is_only_slow() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
-            self.give_up_groups(silent, "it is silent")
+            self.give_up_groups(silent, "timed out")
         self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 
 
@@ -148,8 +148,8 @@ class _Batches:
 
 def _unanswered(asked: _Asked, why: DwError) -> DwError:
     if asked.sent and asked.request.WhichOneof("body") == "proposal":
-        return OutcomeUnknown("meta.no_answer", f"a proposal was sent and got no answer: {why.message}")
-    return Unavailable("meta.no_answer", f"no answer from the node: {why.message}")
+        return OutcomeUnknown("meta.no_answer", f"no response to a proposal: {why.message}")
+    return Unavailable("meta.no_answer", f"no response from the node: {why.message}")
 
 
 def _failed(name: str, error: BaseException) -> None:

@@ -149,12 +149,12 @@ class _Requests:
 
     def refusal(self, request: meta_pb2.Request, error: Exception) -> meta_pb2.Reply:
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
-            _log.error("a request of another node failed", exc_info=error)
+            _log.error("request from another node failed", exc_info=error)
             error = _unexpected(request, error)
         return meta_pb2.Reply(error=wire.encode(error))
 
     def too_many(self) -> DwError:
-        return Busy("meta.stream_full", "too many requests wait for this node's answer")
+        return Busy("meta.stream_full", "too many pending requests on this node")
 
     def handle(self, calls: Sequence[Call[meta_pb2.Request]], stream: _Stream) -> None:
         for call in calls:
@@ -198,13 +198,13 @@ class _Batches:
 
 def _require_node(context: Any) -> None:
     if peer_of(context).kind is not PeerKind.NODE:
-        raise PermissionDenied("meta.nodes_only", "only nodes of the cluster may exchange metadata")
+        raise PermissionDenied("meta.nodes_only", "only cluster nodes can exchange metadata")
 
 
 def _unexpected(request: meta_pb2.Request, error: Exception) -> DwError:
     """Nobody knows how far a request came on which the node stumbled: a proposal may have been made."""
     kind = OutcomeUnknown if request.WhichOneof("body") == "proposal" else DwError
-    return kind("meta.unexpected", f"the node failed on the request ({type(error).__name__})")
+    return kind("meta.unexpected", f"the node failed to process the request ({type(error).__name__})")
 
 
 def _failed(name: str, error: BaseException) -> None:
@@ -221,20 +221,22 @@ def check_proposal(group: GroupId, payload: bytes) -> None:
     Raises InvalidArgument, VersionRefused.
     """
     if len(payload) > COMMAND_BYTES_MAX:
-        raise InvalidArgument("meta.command_too_large", f"a command has at most {COMMAND_BYTES_MAX} bytes")
+        raise InvalidArgument("meta.command_too_large", f"a command must be at most {COMMAND_BYTES_MAX} bytes")
     try:
         envelope = decode_envelope(payload)
     except (Corrupt, ValueError) as error:
-        raise InvalidArgument("meta.command_malformed", f"a proposal is no command: {error}") from error
+        raise InvalidArgument("meta.command_malformed", f"the proposal is not a valid command: {error}") from error
     if not 0 < envelope.version <= NEWEST:
-        raise VersionRefused("meta.command_version", f"a command of version {envelope.version}, known: {NEWEST}")
+        raise VersionRefused(
+            "meta.command_version", f"unsupported command version {envelope.version} (newest supported: {NEWEST})"
+        )
     command = envelope.command
     if type(command) not in _BY_KIND[group_kind(group)] or (group == AUDIT_GROUP and envelope.once is not None):
-        raise InvalidArgument("meta.wrong_group", f"{type(command).__name__} is no command of group {group}")
+        raise InvalidArgument("meta.wrong_group", f"{type(command).__name__} is not a valid command for group {group}")
     if isinstance(command, SetVersion) and command.version > NEWEST:
-        raise VersionRefused("meta.version_newer", f"version {command.version} is not known here, but 1 to {NEWEST}")
+        raise VersionRefused("meta.version_newer", f"unsupported version {command.version} (supported: 1 to {NEWEST})")
     if not (_storable(envelope) and envelope.session > 0 and envelope.lowest <= envelope.sequence):
-        raise InvalidArgument("meta.command_malformed", f"{type(command).__name__} holds numbers that mean nothing")
+        raise InvalidArgument("meta.command_malformed", f"{type(command).__name__} contains invalid numbers")
 
 
 def _storable(value: Any) -> bool:

@@ -40,7 +40,7 @@ from dwd.runtime.system_errors import shortage
 
 PAGE_BYTES = 4_096
 SCHEMA_VERSION = 1
-UPGRADE = "upgrade the dwd binary of this node"
+UPGRADE = "upgrade the dwd binary on this node"
 APPLICATION_IDS = {"control": 0x64776463, "shard": 0x64776473, "audit": 0x64776461}
 STATEMENTS_CACHED = 256
 WRITER_CACHE_KIB = 8_192
@@ -63,17 +63,19 @@ def translated(doing: str) -> Iterator[None]:
 
 def as_dw_error(error: apsw.Error, doing: str) -> DwError:
     if isinstance(error, (apsw.CorruptError, apsw.NotADBError, apsw.FormatError)):
-        return Corrupt("meta.database_damaged", f"the database is damaged ({error}) while {doing}")
+        return Corrupt("meta.database_damaged", f"found database corruption ({error}) while {doing}")
     if isinstance(error, apsw.FullError):
         return NoSpace("meta.no_space", f"no space left while {doing}")
     if isinstance(error, (apsw.BusyError, apsw.ProtocolError)):  # a gateway worker was stopped while it held a lock
-        return Busy("meta.database_locked", f"another process held the database while {doing}", hint="try again")
+        return Busy(
+            "meta.database_locked", f"the database was locked by another process while {doing}", hint="try again"
+        )
     lacking = short_of(error)
     if lacking is not None:
         return shortage(lacking, doing)
     if isinstance(error, (apsw.IOError, apsw.CantOpenError, apsw.ReadOnlyError, apsw.LockedError)):
-        return StorageFailed("meta.database_failed", f"the database failed ({error}) while {doing}")
-    return InvariantViolation(f"a statement that cannot fail failed ({error}) while {doing}")
+        return StorageFailed("meta.database_failed", f"database error ({error}) while {doing}")
+    return InvariantViolation(f"a statement failed unexpectedly ({error}) while {doing}")
 
 
 class Observer(Protocol):
@@ -224,31 +226,41 @@ def check_identity(
     found_id = _number(connection, "PRAGMA application_id")
     version = _number(connection, "PRAGMA user_version")
     if found_id != application_id(group):
-        raise Corrupt("meta.database_kind", f"this is no database of group {group}")
+        raise Corrupt("meta.database_kind", f"the database does not belong to group {group}")
     if version > SCHEMA_VERSION:
         raise VersionRefused(
             "meta.database_newer",
-            f"the database has schema {version}, this daemon knows {SCHEMA_VERSION}",
+            f"the database has schema version {version}, but this daemon supports {SCHEMA_VERSION}",
             hint=UPGRADE,
         )
     if pages and size(connection) <= CHECK_BYTES_MAX:
         verdict = next(connection.execute("PRAGMA quick_check(1)"), ("nothing",))[0]
         if verdict != "ok":
-            raise Corrupt("meta.database_damaged", f"the database is damaged: {verdict}")
+            raise Corrupt("meta.database_damaged", f"the database is corrupt: {verdict}")
     row = next(connection.execute("SELECT cluster, group_id FROM position"), None)
     if row is None or row[1] != group:
-        raise Corrupt("meta.database_kind", f"this is no database of group {group}")
+        raise Corrupt("meta.database_kind", f"the database does not belong to group {group}")
     if row[0] != cluster:
-        raise VersionRefused("meta.other_cluster", f"the database belongs to cluster {row[0]}, this is {cluster}")
+        raise VersionRefused(
+            "meta.other_cluster", f"the database belongs to cluster {row[0]}, not to this cluster ({cluster})"
+        )
     active = read_version(connection)
     if active < 1:
-        raise Corrupt("meta.database_damaged", f"group {group} has the active version {active}")
-    known = f"group {group} has the active version {active}, this daemon knows {versions.oldest} to {versions.newest}"
+        raise Corrupt("meta.database_damaged", f"group {group} has an invalid active version: {active}")
+    known = (
+        f"group {group} is at version {active}, but this daemon supports only {versions.oldest} to {versions.newest}"
+    )
     if active > versions.newest:
         raise VersionRefused("meta.version_newer", known, hint=UPGRADE)
     if active < versions.oldest:
-        raise VersionRefused("meta.version_older", known, hint="run a dwd binary that knows both until it is raised")
-    require_unchanged(versions.migrations, applied_table.rows(SqliteTx(connection)), f"the ledger of group {group}")
+        raise VersionRefused(
+            "meta.version_older",
+            known,
+            hint="run a dwd binary that supports both versions until the active version has been raised",
+        )
+    require_unchanged(
+        versions.migrations, applied_table.rows(SqliteTx(connection)), f"the migration history of group {group}"
+    )
 
 
 def size(connection: apsw.Connection) -> int:
@@ -259,7 +271,7 @@ def size(connection: apsw.Connection) -> int:
 def read_position(connection: apsw.Connection) -> SnapshotMeta:
     row = next(connection.execute("SELECT log_index, term, stamp, configuration FROM position"), None)
     if row is None:
-        raise Corrupt("meta.no_position", "the database does not know where it stands")
+        raise Corrupt("meta.no_position", "the database has no recorded log position")
     return SnapshotMeta(
         index=LogIndex(row[0]), term=Term(row[1]), stamp=Stamp(row[2]), configuration=decode_configuration(row[3])
     )

@@ -238,7 +238,7 @@ def make_child(
 
     Turns the first copy into the child, and returns where it stands. Raises NoSpace, Corrupt, StorageFailed.
     """
-    with translated("making a new shard"), ExitStack() as stack:
+    with translated("creating a new shard"), ExitStack() as stack:
         parents = [stack.enter_context(closing(database.connect(path, vfs=vfs))) for path in copies]
         ends = [_end_of(parent, resharding) for parent in parents]
         first = SnapshotMeta(
@@ -261,7 +261,9 @@ def _end_of(parent: apsw.Connection, resharding: Resharding) -> SnapshotMeta:
         "SELECT log_index, stamp, configuration FROM closing WHERE resharding = ?", (resharding.id,)
     )
     if row is None:
-        raise InvariantViolation("a child is made of a shard that is not closed for it", resharding=resharding.id)
+        raise InvariantViolation(
+            "a child shard is being created from a parent that is not closed for it", resharding=resharding.id
+        )
     return SnapshotMeta(index=row[0], term=_FIRST_TERM, stamp=row[1], configuration=decode_configuration(row[2]))
 
 

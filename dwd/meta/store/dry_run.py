@@ -41,7 +41,7 @@ def dry_run_migrations(
     copy: Path, known: Versions, target: int, *, clock: Clock, stop: threading.Event
 ) -> DryRunResult:
     """Migrates the copy to `target`. Blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
-    with translated("rehearsing migrations"), closing(apsw.Connection(str(copy))) as connection:
+    with translated("running a migration dry run"), closing(apsw.Connection(str(copy))) as connection:
         connection.execute("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = OFF").fetchall()
         connection.pragma("trusted_schema", "OFF")  # as in a replica, where it limits what triggers may call
         connection.set_progress_handler(stop.is_set, 100_000)
@@ -65,7 +65,7 @@ def dry_run_migrations(
         except apsw.InterruptError:
             stop.set()
         if stop.is_set():
-            raise Unavailable("migration.rehearsal_stopped", "nobody waits for the rehearsal any more")
+            raise Unavailable("migration.rehearsal_stopped", "the dry run was cancelled")
         return DryRunResult(rows=rows, seconds=seconds)
 
 

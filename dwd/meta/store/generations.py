@@ -38,10 +38,10 @@ class Generations:
             return None
         name = self._files.read(pointer).decode(errors="replace").strip()
         if _NAME.fullmatch(name) is None:
-            raise Corrupt("meta.current_malformed", f"{pointer} names no generation")
+            raise Corrupt("meta.current_malformed", f"{pointer} does not point to a valid generation")
         path = self._directory / name / DATABASE
         if not self._files.exists(path):
-            raise Corrupt("meta.database_missing", f"{path} is not there")
+            raise Corrupt("meta.database_missing", f"{path} does not exist")
         return path
 
     def databases(self) -> list[Path]:

@@ -171,7 +171,7 @@ class SqliteMachine:
     def checkpoint(self) -> LogIndex | None:
         self._require_sound()
         index = self._position.index
-        with translated("making a checkpoint"):
+        with translated("creating a checkpoint"):
             try:
                 self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
             except apsw.BusyError:
@@ -292,7 +292,7 @@ class SqliteMachine:
         """
         for path in self._generations.databases():
             if database.applied_in(path, self._vfs) > 0:
-                raise Corrupt("meta.current_missing", f"{path} holds data, but no CURRENT says that it is live")
+                raise Corrupt("meta.current_missing", f"{path} contains data, but the CURRENT file is missing")
 
     def _load(self, connection: apsw.Connection, path: Path) -> None:
         self._position = database.read_position(connection)
@@ -360,7 +360,7 @@ class SqliteMachine:
             self._hasher.load(self._position, version=self._version)
             self._opened = self._begin(self._connection)
         except apsw.Error as error:
-            self._damaged = Corrupt("meta.database_damaged", f"the database is damaged ({error}) while rolling back")
+            self._damaged = Corrupt("meta.database_damaged", f"found database corruption ({error}) while rolling back")
 
     def _require_sound(self) -> None:
         if self._damaged is not None:
@@ -377,19 +377,19 @@ class SqliteMachine:
 
     def _verify(self, source: Path, expected: SnapshotMeta) -> None:
         if not self._files.exists(source):
-            raise NotFound("meta.no_snapshot", f"{source} is not there")
+            raise NotFound("meta.no_snapshot", f"{source} does not exist")
         connection = database.connect(source, vfs=self._vfs)
         try:
             database.check_identity(connection, cluster=self._cluster, group=self._group, versions=self._versions)
             found = database.read_position(connection)
         except apsw.Error as error:
-            raise Corrupt("meta.snapshot_damaged", f"the snapshot is damaged: {error}") from error
+            raise Corrupt("meta.snapshot_damaged", f"the snapshot is corrupt: {error}") from error
         finally:
             connection.close()
         if found != expected:
             raise Corrupt(
                 "meta.snapshot_position",
-                f"the snapshot stands at {found.index} of term {found.term}, not where it should ({expected.index})",
+                f"the snapshot is at index {found.index} of term {found.term}, expected index {expected.index}",
             )
 
 

@@ -70,7 +70,7 @@ class Mirrors:
     def _backup(self, child: GroupId) -> apsw.Backup:
         if child not in self._running:
             source = self._writer()
-            with translated("beginning a copy of the database"):
+            with translated("starting a copy of the database"):
                 for suffix in ("", "-wal", "-shm"):
                     if self._files.exists(left := Path(f"{self._path(child)}{suffix}")):
                         self._files.remove(left)
@@ -83,7 +83,9 @@ class Mirrors:
     def _require_space(self, size: int) -> None:
         free, _ = self._files.free_bytes(self._directory)
         if free < size + SPACE_LEFT_BYTES:
-            raise NoSpace("meta.no_space", "no space for a copy of the database", free_bytes=free, needed_bytes=size)
+            raise NoSpace(
+                "meta.no_space", "not enough free space to copy the database", free_bytes=free, needed_bytes=size
+            )
 
     def _sync(self, child: GroupId) -> None:
         """What is on the disk by now need not be waited for while the shard is closed."""

@@ -46,4 +46,4 @@ def copy_database(path: Path, target: Path, *, vfs: str) -> SnapshotMeta:
 def _require_space(directory: Path, size: int) -> None:
     free = shutil.disk_usage(directory).free
     if free < size + SPACE_LEFT_BYTES:
-        raise NoSpace("meta.no_space", "no space for a copy of the database", free_bytes=free, needed_bytes=size)
+        raise NoSpace("meta.no_space", "not enough free space to copy the database", free_bytes=free, needed_bytes=size)

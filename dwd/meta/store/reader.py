@@ -71,9 +71,9 @@ class GroupReader:
             try:
                 row = tx.row("SELECT log_index FROM position")
                 if row is None:
-                    raise Corrupt("meta.no_position", "the database does not know where it stands")
+                    raise Corrupt("meta.no_position", "the database has no recorded log position")
                 if row[0] < index_min:
-                    raise Unavailable("meta.behind", f"this copy stands at {row[0]}, {index_min} was asked for")
+                    raise Unavailable("meta.behind", f"this replica is at index {row[0]}, but {index_min} is required")
                 return work(tx)
             finally:
                 if connection.in_transaction:

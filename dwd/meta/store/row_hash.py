@@ -46,4 +46,4 @@ def rows_hash(rows: Iterable[Row]) -> int:
 
 
 if marshal.dumps(GOLDEN_ROW, 2) != GOLDEN_BYTES:
-    raise InvariantViolation("this Python writes rows in another way than the state hash is defined by")
+    raise InvariantViolation("this Python version encodes rows in a way that is incompatible with the state hash")

@@ -107,7 +107,10 @@ class StateHasher:
         if row is not None and row[1] == DEFINITION:
             self._sums = _decode(row[2])
             if (row[0], row[3]) != (position.index, self._digest(position, row[2])):
-                raise Corrupt("meta.position_changed", f"the hash of index {row[0]} is not that of {position.index}")
+                raise Corrupt(
+                    "meta.position_changed",
+                    f"the state hash at index {row[0]} does not match log position {position.index}",
+                )
         else:
             self._sums = {name: self._sum_of(name) for name in self._tables()}
             sums = self._encode()
@@ -212,7 +215,7 @@ class StateHasher:
             scan.last = _key(scan, rows[-1])
         else:
             if (scan.total - self._sums.get(scan.table, 0)) % MODULUS:
-                self._found = self._found or f"rows of table {scan.table} are not what was written"
+                self._found = self._found or f"table {scan.table} has corrupt rows"
             self._scanned.add(scan.table)
             self._scan = None
         return Scan(finished=False, rows=len(rows))
@@ -221,7 +224,7 @@ class StateHasher:
         columns = list(self._connection.execute("SELECT name, pk, cid FROM pragma_table_info(?)", (table,)))
         keyed = sorted((place, name, cid) for name, place, cid in columns if place)
         if not keyed:
-            raise InvariantViolation(f"table {table} has no primary key to be scanned by")
+            raise InvariantViolation(f"table {table} has no primary key and cannot be scanned")
         names = ", ".join(identifier(name) for _, name, _ in keyed)
         marks = placeholders(len(keyed))
         return _Progress(
@@ -235,10 +238,10 @@ class StateHasher:
         found, self._found = self._found, None
         self._scanned.clear()
         if database.read_position(self._connection) != position:
-            found = found or "the row that says where the database stands is not what was written"
+            found = found or "the stored log position is corrupt"
         sums = self._encode()
         if self._first("SELECT sums, digest FROM state_hash") != (sums, self._digest(position, sums)):
-            found = found or "the row that holds the hash is not what was written"
+            found = found or "the stored state hash is corrupt"
         return Scan(finished=True, rows=0, found=found)
 
     def _sum_of(self, table: str) -> int:

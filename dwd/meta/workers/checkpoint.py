@@ -41,7 +41,7 @@ CHECKPOINTS = counter(
 )
 DISPUTES = counter(
     "dwd.meta.disputes",
-    "Checkpoints at which states differed and no majority could tell",
+    "Checkpoints at which replica states differed and no majority agreed",
     "{dispute}",
     labels=("group",),
     needed_by=Audience.ON_CALL,
@@ -187,14 +187,18 @@ class CheckpointWorker:
         if verdict.disputed:
             if status.alarm != verdict.disputed:
                 DISPUTES.add(1, group=group)
-                _log.critical("replicas differ and nobody can tell which is right", group=group, why=verdict.disputed)
+                _log.critical(
+                    "replicas have diverged and no majority agrees on the correct state",
+                    group=group,
+                    why=verdict.disputed,
+                )
             self._host.set_alarm(group, verdict.disputed)
             return
         if verdict.right:
             self._host.set_alarm(group, None)
         own = [wrong for wrong in verdict.wrong if wrong.node == self._node]
         for wrong in own or verdict.wrong:
-            _log.error("a replica's state is wrong", group=group, wrong=hex_id(wrong.replica), reason=wrong.reason)
+            _log.error("replica has diverged", group=group, wrong=hex_id(wrong.replica), reason=wrong.reason)
             if wrong.node == self._node:
                 await self._step_down(status, verdict, wrong)
             else:
@@ -208,5 +212,5 @@ class CheckpointWorker:
                 await self._host.transfer(status.group, node, deadline=deadline)
                 break
             except DwError as error:
-                _log.info("leadership not handed over", group=status.group, to=hex_id(node), error=str(error))
+                _log.info("leadership transfer failed", group=status.group, to=hex_id(node), error=str(error))
         await self._checker.quarantine(status.group, wrong.replica, wrong.reason)

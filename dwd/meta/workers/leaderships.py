@@ -37,7 +37,10 @@ IDLE_SECONDS = 5.0
 IDLE_SECONDS_PER_NODE = 0.05
 
 _MOVED = metrics.counter(
-    "dwd.meta.leaderships_moved", "Leaderships handed over to spread them", "{group}", needed_by=Audience.DEVELOPERS
+    "dwd.meta.leaderships_moved",
+    "Leadership transfers made to balance leaders across nodes",
+    "{group}",
+    needed_by=Audience.DEVELOPERS,
 )
 _log = structlog.get_logger("dwd.meta")
 
@@ -103,7 +106,7 @@ class LeadershipWorker:
             try:
                 return await self._leaderships.tell(node, seconds=ASK_SECONDS)
             except DwError as error:
-                _log.debug("a node did not say what it leads", member_node=hex_id(node), error=str(error))
+                _log.debug("node did not report the groups it leads", member_node=hex_id(node), error=str(error))
                 raise
 
         return await fan_out([row.node for row in self._settled_nodes()], ask, at_once=ASKED_AT_ONCE)
@@ -113,11 +116,11 @@ class LeadershipWorker:
         try:
             await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
         except DwError as error:
-            _log.info("leadership not handed over", group=move.group, to=hex_id(move.target), error=str(error))
+            _log.info("leadership transfer failed", group=move.group, to=hex_id(move.target), error=str(error))
             return
         _MOVED.add(1)
         _log.info(
-            "leadership handed over: another node led fewer groups, or calmer ones",
+            "leadership transferred to a node with fewer or less busy groups",
             group=move.group,
             source=hex_id(move.source),
             to=hex_id(move.target),

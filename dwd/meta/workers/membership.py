@@ -195,7 +195,7 @@ class MembershipWorker:
         try:
             if step.hand_over is not None:
                 await self._host.transfer(group, step.hand_over, deadline=deadline)
-                _log.info("leadership handed over: this node is to vote no longer", group=group)
+                _log.info("leadership transferred because this node will stop voting", group=group)
                 return True
             changes: list[ConfigurationChange] = []
             for change in step.changes:
@@ -227,7 +227,7 @@ class MembershipWorker:
         if change.kind in {ChangeKind.PROMOTE, ChangeKind.DEMOTE, ChangeKind.REMOVE}:
             present = status.configuration.find(change.replica)
             if present is None:
-                raise Conflict("meta.member_gone", "the member left meanwhile")
+                raise Conflict("meta.member_gone", "the member has left the group")
             return present
         replica = ReplicaId(self._rng.bits(ID_BITS) | 1)
         lost = status.configuration.on_node(change.node)

@@ -24,7 +24,7 @@ REST_SECONDS = 6 * 3600.0
 SCAN_PACE = 8.0
 """A ninth of the time: some 10,000 rows a second, of 864 million a day."""
 
-SCANNED = counter("dwd.meta.rows_scanned", "Rows read to find rot", "{row}", needed_by=Audience.DEVELOPERS)
+SCANNED = counter("dwd.meta.rows_scanned", "Rows scanned for corruption", "{row}", needed_by=Audience.DEVELOPERS)
 
 
 class ScanWorker:

@@ -37,7 +37,7 @@ def hand_out(state: State) -> tuple[Entry, ...]:
 def applied(state: State, index: LogIndex) -> None:
     """Notes that the state machine has reached `index`, and frees the entries that it no longer needs."""
     if index > state.handed:
-        raise InvariantViolation("applied what was never handed out", index=index, handed=state.handed)
+        raise InvariantViolation("applied an entry that was never handed out", index=index, handed=state.handed)
     if index <= state.applied:
         return
     state.applied = index

@@ -42,7 +42,7 @@ def decode_configuration(payload: bytes) -> Configuration:
     try:
         version, count = _HEAD.unpack_from(payload)
         if version not in {PLAIN, JOINT}:
-            raise Corrupt("raft.configuration", f"a configuration entry of unknown version {version}")
+            raise Corrupt("raft.configuration", f"a configuration entry has unknown version {version}")
         end = _HEAD.size + count * _MEMBER.size
         members = tuple(
             Member(node=NodeId(node), replica=ReplicaId(replica), role=MemberRole(role), priority=priority)
@@ -54,14 +54,14 @@ def decode_configuration(payload: bytes) -> Configuration:
             outgoing, end = _decode_ids(payload, end)
             leaving, end = _decode_ids(payload, end)
     except struct.error as error:
-        raise Corrupt("raft.configuration", "a configuration entry's length is wrong") from error
+        raise Corrupt("raft.configuration", "a configuration entry has an invalid length") from error
     except ValueError as error:
-        raise Corrupt("raft.configuration", "a configuration entry names an unknown role") from error
+        raise Corrupt("raft.configuration", "a configuration entry has an unknown role") from error
     if len(members) != count or len(payload) != end or max(count, len(outgoing), len(leaving)) > MEMBERS_MAX:
-        raise Corrupt("raft.configuration", "a configuration entry's length is wrong")
+        raise Corrupt("raft.configuration", "a configuration entry has an invalid length")
     known = {member.replica for member in members}
     if len(known) != count or not known >= {*outgoing} >= {*leaving}:
-        raise Corrupt("raft.configuration", "a configuration entry names replicas that are no members, or one twice")
+        raise Corrupt("raft.configuration", "a configuration entry lists a non-member or duplicate replica")
     return Configuration(members=members, outgoing=outgoing, leaving=leaving)
 
 

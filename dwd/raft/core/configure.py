@@ -88,12 +88,12 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
     if state.role is not Role.LEADER:
         raise state.not_leader()
     if state.commit < state.term_start:
-        raise Busy("raft.leader_new", "the leader has committed nothing of its own term yet", hint="try again")
+        raise Busy("raft.leader_new", "the leader has not committed an entry in its term yet", hint="try again")
     obstacle = why_not_now(state)
     if obstacle is not None:
         raise obstacle
     if state.configurations.index > state.commit or state.configuration.is_joint:
-        raise Conflict("raft.change_in_flight", "another configuration change is in flight", hint="try again")
+        raise Conflict("raft.change_in_flight", "another configuration change is in progress", hint="try again")
     changes = change.changes if isinstance(change, JointChange) else (change,)
     wanted = changed(
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
@@ -102,7 +102,7 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
     if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
         raise SafetyRefused(
             "raft.members_full",
-            f"an earlier release, which some member may run, reads at most {MEMBERS_WITHOUT_RELAYS_MAX} members",
+            f"some members may run an older release, which supports at most {MEMBERS_WITHOUT_RELAYS_MAX} members",
             hint="upgrade every node first",
         )
     _guard_quorum(state, configuration)
@@ -119,8 +119,8 @@ def _guard_quorum(state: State, configuration: Configuration) -> None:
             alive = sum(1 for replica in half if replica == state.replica or _is_alive(state, replica))
             raise SafetyRefused(
                 "raft.quorum_at_risk",
-                f"only {alive} of the {len(half)} voters after this change answer",
-                hint="bring voters back first",
+                f"only {alive} of {len(half)} voters would be reachable after this change",
+                hint="bring the voters back online first",
             )
 
 
@@ -184,7 +184,7 @@ def changed(
     if not any(m.role is MemberRole.VOTER and m.priority > 0 for m in members):
         raise SafetyRefused("raft.last_voter", "the group would have no voter left that can lead")
     if len(members) > MEMBERS_MAX:
-        raise InvalidArgument("raft.members_full", f"a group has at most {MEMBERS_MAX} members")
+        raise InvalidArgument("raft.members_full", f"a group can have at most {MEMBERS_MAX} members")
     return Configuration(members=tuple(sorted(members, key=lambda m: m.replica)))
 
 
@@ -215,37 +215,41 @@ def _step(
 
 def _newcomer(present: Configuration, member: Member, role: MemberRole) -> Member:
     if present.find(member.replica) is not None or present.on_node(member.node) is not None:
-        raise AlreadyExists("raft.member_exists", "this node or replica is a member already")
+        raise AlreadyExists("raft.member_exists", "this node or replica is already a member")
     return _fresh(member, role)
 
 
 def _fresh(member: Member, role: MemberRole) -> Member:
     if member.replica == NO_REPLICA:
-        raise InvalidArgument("raft.replica_zero", "replica id 0 means none")
+        raise InvalidArgument("raft.replica_zero", "replica ID 0 is reserved")
     _check_priority(member)
     return replace(member, role=role)
 
 
 def _check_priority(member: Member) -> None:
     if not 0 <= member.priority <= PRIORITY_MAX:
-        raise InvalidArgument("raft.priority", f"a priority lies between 0 and {PRIORITY_MAX}")
+        raise InvalidArgument("raft.priority", f"the priority must be between 0 and {PRIORITY_MAX}")
 
 
 def _promoted(present: Configuration, replica: ReplicaId, caught_up: Callable[[ReplicaId], bool]) -> list[Member]:
     known = _known(present, replica)
     if known.role is not MemberRole.LEARNER:
-        raise AlreadyExists("raft.voter_exists", "this replica votes already")
+        raise AlreadyExists("raft.voter_exists", "this replica is already a voter")
     if not caught_up(replica):
-        raise SafetyRefused("raft.not_caught_up", "this learner is too far behind to vote", hint="wait for it")
+        raise SafetyRefused(
+            "raft.not_caught_up", "this learner is too far behind to vote", hint="wait for it to catch up"
+        )
     return _with(present, replace(known, role=MemberRole.VOTER))
 
 
 def _demoted(present: Configuration, replica: ReplicaId) -> list[Member]:
     known = _known(present, replica)
     if known.role is MemberRole.LEARNER:
-        raise AlreadyExists("raft.learner_exists", "this replica is a learner already")
+        raise AlreadyExists("raft.learner_exists", "this replica is already a learner")
     if known.role is MemberRole.WITNESS:
-        raise InvalidArgument("raft.witness", "a witness holds no data to learn with", hint="remove it")
+        raise InvalidArgument(
+            "raft.witness", "a witness stores no data and cannot become a learner", hint="remove it instead"
+        )
     return _with(present, replace(known, role=MemberRole.LEARNER))
 
 
@@ -255,9 +259,9 @@ def _replaced(present: Configuration, member: Member, leader: ReplicaId) -> list
     if lost is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")
     if present.find(member.replica) is not None:
-        raise AlreadyExists("raft.member_exists", "this replica is a member already")
+        raise AlreadyExists("raft.member_exists", "this replica is already a member")
     if lost.replica == leader:
-        raise InvalidArgument("raft.not_lost", "the replica to be replaced leads the group")
+        raise InvalidArgument("raft.not_lost", "the replica to be replaced is the group leader")
     role = MemberRole.WITNESS if lost.role is MemberRole.WITNESS else MemberRole.LEARNER
     return [*(m for m in present.members if m is not lost), _fresh(member, role)]
 

@@ -105,7 +105,9 @@ def persisted(state: State, write: WriteId) -> None:
     """Count what is durable now: all effects up to `write`. Votes may be written once more, and then be spoken of."""
     outbox = state.outbox
     if write > outbox.last_write:
-        raise InvariantViolation("durable before it was taken", write=write, taken=outbox.last_write)
+        raise InvariantViolation(
+            "a write was reported durable before it was issued", write=write, taken=outbox.last_write
+        )
     held: list[Message] = []
     while outbox.writes and outbox.writes[0].write <= write:
         pending = outbox.writes.popleft()

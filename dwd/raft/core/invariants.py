@@ -16,7 +16,7 @@ def check(state: State) -> None:
     ordered = state.applied <= state.handed <= state.commit <= state.log.last_index
     if not ordered or state.commit < state.checked_commit or state.term < state.checked_term:
         raise InvariantViolation(
-            "the order applied <= handed out <= committed <= last does not hold, or something fell",
+            "applied <= handed out <= committed <= last is violated, or an index decreased",
             group=state.group,
             applied=state.applied,
             handed=state.handed,
@@ -37,5 +37,5 @@ def _check_role(state: State) -> None:
     member = state.configuration.find(state.replica)
     if member is not None and (member.role is MemberRole.WITNESS) != state.witness:
         raise InvariantViolation(
-            "a replica is a member as something else than it was made as", group=state.group, role=member.role.name
+            "a replica's role does not match the role it was created with", group=state.group, role=member.role.name
         )

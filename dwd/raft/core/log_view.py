@@ -103,7 +103,7 @@ class LogView:
             return
         last = entries[-1]
         if entries[0].index != self.last_index + 1 or last.index != self.last_index + len(entries):
-            raise InvariantViolation("the log would get a gap", last=self.last_index, first=entries[0].index)
+            raise InvariantViolation("the log would have a gap", last=self.last_index, first=entries[0].index)
         if last.term != self.last_term:
             self._extend_runs(entries)
         self._entries.extend(entries)
@@ -117,7 +117,7 @@ class LogView:
         for entry in entries:
             if entry.term != term:
                 if entry.term < term:
-                    raise InvariantViolation("terms in the log would fall", index=entry.index)
+                    raise InvariantViolation("terms in the log would decrease", index=entry.index)
                 term = entry.term
                 self._run_first.append(entry.index)
                 self._run_term.append(term)
@@ -126,7 +126,7 @@ class LogView:
         """Drop everything above `index`, which is at or above the last one evicted."""
         keep = index + 1 - self.cache_first
         if keep < 0 or index > self.last_index:
-            raise InvariantViolation("the log would be cut where it is settled", index=index, first=self.cache_first)
+            raise InvariantViolation("settled log entries would be truncated", index=index, first=self.cache_first)
         del self._entries[keep:]
         self._recount(LogIndex(index))
         while len(self._run_first) > 1 and self._run_first[-1] > index:

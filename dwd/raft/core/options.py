@@ -48,7 +48,7 @@ class NodeOptions:
         if not 0 < self.heartbeat_ticks < self.election_ticks_min <= self.election_ticks_max:
             raise InvalidArgument("raft.options", "heartbeats must be more frequent than elections")
         if self.tick_ms <= 0:
-            raise InvalidArgument("raft.options", "a tick takes at least a millisecond")
+            raise InvalidArgument("raft.options", "a tick must be at least 1 ms")
         sizes = (
             self.append_entries_max,
             self.append_bytes_max,
@@ -62,7 +62,7 @@ class NodeOptions:
         if min(sizes) <= 0 or self.cache_bytes_max < 0 or self.caught_up_entries < 0:
             raise InvalidArgument("raft.options", "limits must be positive")
         if self.append_bytes_max > self.inflight_bytes_max:
-            raise InvalidArgument("raft.options", "one append must fit the bytes in flight")
+            raise InvalidArgument("raft.options", "one append must fit within the in-flight byte limit")
 
 
 STAGGER_MS = 200

@@ -62,15 +62,13 @@ def why_not_now(state: State) -> Busy | None:
     """Return why nothing is taken now: leadership is being handed on (thesis 3.10), or this is a witness."""
     if state.transfer is None and not state.witness:
         return None
-    return Busy(
-        TRANSFERRING, "leadership is being handed to another replica", hint="try again at once", group=state.group
-    )
+    return Busy(TRANSFERRING, "a leadership transfer is in progress", hint="try again", group=state.group)
 
 
 def _full(state: State) -> Busy:
     return Busy(
         UNCOMMITTED_FULL,
-        f"{format_bytes(state.uncommitted_bytes)} of commands wait for their commit",
-        hint="try again; if this lasts, a follower or a disk is too slow",
+        f"{format_bytes(state.uncommitted_bytes)} of commands are waiting to be committed",
+        hint="try again; if this persists, check for a slow follower or disk",
         group=state.group,
     )

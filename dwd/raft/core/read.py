@@ -37,7 +37,11 @@ def read_index(state: State, read: ReadId) -> None:
     """Begin a read of this node."""
     own = WaitingRead(state.replica, read, LogIndex(0))
     if state.witness:
-        _refuse(state, (own,), Unavailable("raft.witness", "a witness holds no data to read", hint="ask another"))
+        _refuse(
+            state,
+            (own,),
+            Unavailable("raft.witness", "a witness stores no data and cannot serve reads", hint="use another node"),
+        )
     elif state.role is Role.LEADER:
         _wait(state, own)
     elif state.leader == NO_REPLICA:
@@ -47,7 +51,7 @@ def read_index(state: State, read: ReadId) -> None:
 
 
 def _full() -> Busy:
-    return Busy("raft.reads_full", "too many reads wait for their index", hint="try again")
+    return Busy("raft.reads_full", "too many reads are waiting for a read index", hint="try again")
 
 
 def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
@@ -234,7 +238,7 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
         return
     joined, reads.joined, reads.request = reads.joined, [], None
     if reply.refused:
-        _refuse(state, joined, Unavailable("raft.read_unconfirmed", "the leader could not confirm itself"))
+        _refuse(state, joined, Unavailable("raft.read_unconfirmed", "the leader could not confirm its leadership"))
     else:
         # The leader has committed up to there, and the log equals its own up to `verified`: no need to wait for news.
         state.commit_to(min(reply.index, state.verified))
@@ -267,7 +271,7 @@ def leader_changed(state: State) -> None:
     """Refuse the reads that wait for a leader that answers no more."""
     reads = state.peer_reads
     if reads.joined or reads.waiting:
-        error = Unavailable("raft.leader_changed", "the leader changed or does not answer", hint="try again")
+        error = Unavailable("raft.leader_changed", "the leader changed or is not responding", hint="try again")
         _refuse(state, (*reads.joined, *reads.waiting), error)
         reads.joined, reads.waiting = [], []
     reads.request = None

@@ -81,7 +81,7 @@ def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configur
     Returns the configurations of the entries that need not be applied any more.
     """
     if not replaces(state, meta):
-        raise InvariantViolation("a state machine that the log does not continue", index=meta.index)
+        raise InvariantViolation("the log does not continue from the state machine's position", index=meta.index)
     skipped = state.configurations.between(state.applied, meta.index)
     state.commit_to(meta.index)
     state.handed = LogIndex(max(state.handed, meta.index))
@@ -100,11 +100,13 @@ def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
 def compacted(state: State, meta: SnapshotMeta) -> None:
     """Forget the log up to `meta`, which goes away."""
     if meta.index > state.applied:
-        raise InvariantViolation("the log would be cut above what is applied", index=meta.index, applied=state.applied)
+        raise InvariantViolation(
+            "the log would be compacted past the applied index", index=meta.index, applied=state.applied
+        )
     if meta.index <= state.log.base.index:
         return
     term = state.log.term_of(meta.index)
     if term != meta.term:
-        raise InvariantViolation("a snapshot's term is not the log's", index=meta.index)
+        raise InvariantViolation("the snapshot's term does not match the log", index=meta.index)
     state.log.compact(meta)
     state.configurations.settle(LogIndex(min(meta.index, state.commit)))

@@ -174,7 +174,7 @@ class State:
 
     def set_term(self, term: Term, vote: ReplicaId) -> None:
         if term < self.term:
-            raise InvariantViolation("the term would fall", term=self.term, to=term)
+            raise InvariantViolation("the term would decrease", term=self.term, to=term)
         if (term, vote) != (self.term, self.vote):
             self.outbox.hard_state_changed = True
         if term != self.term:
@@ -187,7 +187,7 @@ class State:
             return
         if index > self.log.last_index:
             raise InvariantViolation(
-                "committed entries are not in this log: it lost what it had acknowledged",
+                "committed entries are missing: this log lost entries that it had acknowledged",
                 commit=index,
                 last=self.log.last_index,
             )
@@ -205,7 +205,7 @@ class State:
         if index < self.commit:
             raise InvariantViolation("a committed entry would be replaced", commit=self.commit, after=index)
         if self.role is Role.LEADER:
-            raise InvariantViolation("a leader would cut its own log", after=index)
+            raise InvariantViolation("a leader would truncate its own log", after=index)
         self.log.truncate_after(index)
         self.outbox.clip_writes(index)
         self.configurations.truncate_after(index)
@@ -213,10 +213,10 @@ class State:
 
     def not_leader(self) -> NotLeader:
         member = self.configuration.find(self.leader)
-        known = f"replica {self.leader:x} does" if member else "who does is not known"
+        known = f"the leader is replica {self.leader:x}" if member else "the leader is unknown"
         return NotLeader(
             "raft.not_leader",
-            f"this replica does not lead group {self.group}; {known}",
+            f"this replica is not the leader of group {self.group}; {known}",
             leader_node=member.node if member else 0,
             group=self.group,
         )
@@ -244,7 +244,7 @@ def start(
     log = LogView(snapshot, entries)
     if not snapshot.index <= applied <= log.last_index:
         raise InvariantViolation(
-            "the state machine is outside its log",
+            "the state machine's position is outside its log",
             applied=applied,
             compacted=snapshot.index,
             last=log.last_index,
@@ -253,7 +253,7 @@ def start(
     configurations.note([entry for entry in entries if entry.index > applied])
     commit = LogIndex(max(applied, min(hard_state.commit, log.last_index)))
     if log.last_term > hard_state.term and not tail_doubt:
-        raise InvariantViolation("the log is of a later term than the hard state", term=hard_state.term)
+        raise InvariantViolation("the log has a later term than the hard state", term=hard_state.term)
     lost_term = log.last_term > hard_state.term
     state = State(
         group=group,

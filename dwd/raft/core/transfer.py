@@ -36,7 +36,7 @@ def begin(state: State, target: ReplicaId | None) -> None:
     if target is None:
         heir = furthest(successors(state))
         if heir is None:
-            raise SafetyRefused("raft.no_heir", "no other voter of the group answers that could lead")
+            raise SafetyRefused("raft.no_heir", "no other reachable voter can lead the group")
         target = heir.replica
     _judge(state, target)
     if state.transfer is None:
@@ -53,9 +53,13 @@ def _judge(state: State, target: ReplicaId) -> None:
         raise SafetyRefused("raft.not_electable", "only a voter with data and a priority above 0 can lead")
     progress = state.progress[target]
     if not progress.answers(state.options) or progress.state is ProgressState.SNAPSHOT:
-        raise SafetyRefused("raft.not_caught_up", "this voter does not answer or is far behind", hint="wait for it")
+        raise SafetyRefused(
+            "raft.not_caught_up", "this voter is unreachable or too far behind", hint="wait for it to catch up"
+        )
     if state.transfer is not None and state.transfer.target != target:
-        raise Conflict("raft.transfer_in_flight", "leadership is being handed to another voter", hint="try again")
+        raise Conflict(
+            "raft.transfer_in_flight", "a leadership transfer to another voter is in progress", hint="try again"
+        )
 
 
 def advance(state: State) -> None:

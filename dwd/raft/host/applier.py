@@ -183,7 +183,7 @@ class Applier:
         results = self.machine.apply(batch)
         APPLY_SECONDS.record(self._clock.monotonic() - began, group=self._group)
         if len(results) != len(batch):
-            raise InvariantViolation("the machine owes one result an entry", group=self._group)
+            raise InvariantViolation("the state machine must return one result per entry", group=self._group)
         return results
 
     def _ended(self, batch: list[Entry], done: asyncio.Future[Sequence[object]]) -> None:
@@ -214,7 +214,10 @@ class Applier:
         if self.refusal is None:
             self.refused_at = self._clock.monotonic()
             _log.error(
-                "the state machine cannot apply for now", group=self._group, code=error.code, error=error.message
+                "state machine is temporarily unable to apply entries",
+                group=self._group,
+                code=error.code,
+                error=error.message,
             )
         self.refusal = error
         self._queue.extendleft(reversed(batch))

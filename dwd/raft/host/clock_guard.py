@@ -162,10 +162,10 @@ class ClockGuard:
         if off:
             seconds = self._opinion.distance_ms / 1000 if self._opinion is not None else 0.0
             _log.warning(
-                "this node's clock is wrong: it neither campaigns nor leads", offset_seconds=seconds, known=self._known
+                "clock skew detected: this node will not campaign or lead", offset_seconds=seconds, known=self._known
             )
         else:
-            _log.info("this node's clock no longer keeps it from leading", known=self._known)
+            _log.info("clock skew resolved: this node can lead again", known=self._known)
 
     def _ahead_ms(self) -> float:
         return self._clock.unix_ms() - self._clock.monotonic() * 1000

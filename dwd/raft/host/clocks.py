@@ -113,7 +113,7 @@ class ClockProbe:
         try:
             _ = await self._hand_over(group, self._clock.monotonic() + HANDOVER_SECONDS)
         except DwError as error:
-            _log.info("leadership was not handed over for a wrong clock", group=group, error=error.message)
+            _log.info("leadership transfer due to clock skew failed", group=group, error=error.message)
             replica = self._engine.replicas.get(group)
             if replica is not None:
                 replica.heed_clock(self._clock.monotonic())

@@ -71,11 +71,11 @@ class Compaction:
                     await self._cut(replica, self._target(replica, _free(replica, durable), pinned=pinned))
             except (NoSpace, Busy) as error:
                 self._not_before[group] = now + RETRY_SECONDS
-                _log.warning("compaction of the log put off", **replica.names(), error=error.message)
+                _log.warning("log compaction deferred", **replica.names(), error=error.message)
                 return
             if durable is None:
                 self._not_before[group] = now + RETRY_SECONDS
-                _log.warning("checkpoint is held up by a long reader", **replica.names())
+                _log.warning("checkpoint blocked by a long-running read", **replica.names())
         finally:
             self._running.discard(group)
 
@@ -85,12 +85,12 @@ class Compaction:
         """
         group = replica.group
         if group in self._running:
-            raise Busy("raft.compaction_running", "the log is being compacted already", group=group)
+            raise Busy("raft.compaction_running", "log compaction is already running", group=group)
         self._running.add(group)
         try:
             durable = await replica.applier.run(replica.applier.machine.checkpoint)
             if durable is None:
-                raise Busy("raft.checkpoint_held_up", "a long reader keeps the checkpoint from finishing", group=group)
+                raise Busy("raft.checkpoint_held_up", "a long-running read is blocking the checkpoint", group=group)
             first, held = replica.configurations_from(), self._log.bytes_held(group)
             await self._cut(replica, self._wanted_by_followers(replica, _free(replica, durable)))
         finally:

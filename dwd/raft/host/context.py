@@ -48,7 +48,7 @@ class RejectionLog:
         self._next[reason] = now + LOG_SECONDS
         self._unsaid[reason] = 0
         _log.warning(
-            "messages were refused", reason=reason, count=unsaid, group=group, source=source, from_node=hex_id(node)
+            "messages rejected", reason=reason, count=unsaid, group=group, source=source, from_node=hex_id(node)
         )
 
 

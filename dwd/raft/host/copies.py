@@ -187,7 +187,9 @@ class Copies:
     def _resumed(self, request: SnapshotRequest) -> Copy:
         copy = self._copies.get(request.token)
         if copy is None or copy.group != request.group or request.offset > copy.bytes_total:
-            raise NotFound("raft.snapshot_gone", "the copy to resume from is gone; start again", group=request.group)
+            raise NotFound(
+                "raft.snapshot_gone", "the snapshot to resume from no longer exists; start again", group=request.group
+            )
         return copy
 
     def _lease(self, copy: Copy) -> Copy:
@@ -203,7 +205,7 @@ class Copies:
         await asyncio.shield(work)  # who gives up waiting leaves the copy to whoever asks next
         copy = self._copies.get(token)
         if copy is None:
-            raise Busy("raft.snapshot_copies", "the copy had to make room for another", group=group)
+            raise Busy("raft.snapshot_copies", "the snapshot was evicted by another one", group=group)
         return copy
 
     def _made(
@@ -229,11 +231,11 @@ class Copies:
         idle = sorted((c for c in self._copies.values() if c.users == 0), key=lambda c: c.idle_since)
         while len(self._copies) + self._under_way >= self._options.snapshot_copies_max:
             if not idle:
-                raise Busy("raft.snapshot_copies", "as many copies as allowed are being sent", limit=len(self._copies))
+                raise Busy("raft.snapshot_copies", "too many snapshots are being sent", limit=len(self._copies))
             self._delete(idle.pop(0))
         free = shutil.disk_usage(self._directory).free
         if free < self._options.snapshot_reserve_bytes:
-            raise NoSpace("raft.snapshot_space", "no space for a copy of the state machine", free_bytes=free)
+            raise NoSpace("raft.snapshot_space", "not enough free space to copy the state machine", free_bytes=free)
 
     def _delete(self, copy: Copy) -> None:
         self._copies.pop(copy.token, None)
@@ -244,7 +246,7 @@ def _range_of(request: SnapshotRequest, bytes_total: int) -> Extent:
     """What is asked for, as far as there is a file. Raises Corrupt for what no receiver asks for."""
     length = min(request.length, bytes_total - request.offset) if request.ranged else bytes_total - request.offset
     if length < 0 or request.length > RANGE_BYTES or request.offset % PAGE_BYTES:
-        raise Corrupt("raft.snapshot_range", "a snapshot is asked for in a range that makes no sense")
+        raise Corrupt("raft.snapshot_range", "invalid snapshot range")
     return Extent(offset=request.offset, length=length)
 
 

@@ -130,7 +130,7 @@ class Engine:
             return
         reason = error if isinstance(error, DwError) else InvariantViolation(f"unexpected {error!r}", group=group)
         names, hint = replica.names(), {"hint": reason.hint} if reason.hint else {}
-        _log.critical("group stops serving on this node", **names, error=str(reason), **hint, exc_info=error)
+        _log.critical("group stopped serving on this node", **names, error=str(reason), **hint, exc_info=error)
         self.broken[group] = Broken(replica=replica.id, error=reason, last=replica.core.status())
         self.close_replica(replica, stopped(group))
 
@@ -249,12 +249,12 @@ class Engine:
         try:
             await work
         except Busy as error:
-            _log.warning("work for a replica was refused", group=group, code=error.code, error=error.message)
+            _log.warning("replica operation rejected", group=group, code=error.code, error=error.message)
         except Exception as error:  # noqa: BLE001 - as in `_guard`
             if self.replicas.get(group) is replica or isinstance(error, StorageFailed):
                 self.fail(group, error)
             else:
-                _log.info("work for a replica that is gone failed", group=group, error=repr(error))
+                _log.info("operation failed on a removed replica", group=group, error=repr(error))
 
 
 def stopped(group: GroupId) -> Unavailable:

@@ -33,7 +33,7 @@ class PeerHandler:
         del node
         replica = self._engine.replicas.get(request.group)
         if replica is None or replica.id != request.source or replica.quarantined is not None:
-            raise NotFound("raft.no_replica", "the replica asked for a snapshot does not live here")
+            raise NotFound("raft.no_replica", "the replica requested as snapshot source is not on this node")
         total, ended = 0, False
         try:
             async with aclosing(self._copies.serve(request, replica.applier.machine.copy_snapshot)) as items:

@@ -119,16 +119,16 @@ def _replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
 def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExceeded:
     peer = next((one for one in status.peers if one.replica == target), None)
     if peer is None:
-        why = "this node leads no more, and has heard of no new leader"
+        why = "this node is no longer the leader, and no new leader is known"
     elif peer.reluctant:
-        why = "the chosen voter declines: its log disk is slow or full, its links or clock fail, or it is failed over"
+        why = "the target declined: its log disk is slow or full, its network or clock is faulty, or it is failed over"
     elif not peer.answers:
-        why = "the chosen voter has stopped answering"
+        why = "the target stopped responding"
     elif peer.match < status.last:
-        why = f"the chosen voter has not stored the last {counted(status.last - peer.match, 'command')} yet"
+        why = f"the target has not stored the last {counted(status.last - peer.match, 'command')} yet"
     else:
-        why = "the chosen voter has the whole log, but did not stand for election; its node may be overloaded"
-    message, hint = f"nobody took leadership over in time: {why}", "see `dwctl why node/NAME`; or try another node"
+        why = "the target has the full log but did not start an election; its node may be overloaded"
+    message, hint = f"leadership transfer timed out: {why}", "run `dwctl why node/NAME`, or try another node"
     return DeadlineExceeded("raft.transfer_late", message, hint=hint, group=group)
 
 
@@ -158,8 +158,8 @@ class JointWaits:
                 future.set_exception(
                     OutcomeUnknown(
                         "raft.outcome_unknown",
-                        "the group is on its way to the new configuration and will get there by itself",
-                        hint="look at its status",
+                        "the configuration change is still in progress and will complete automatically",
+                        hint="check the group's status",
                     )
                 )
         self._waiting = [waiting for waiting in self._waiting if not waiting[1].done()]

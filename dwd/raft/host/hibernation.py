@@ -129,7 +129,7 @@ class Hibernation:
     def beat(self, node: NodeId, beat: Beat) -> None:
         known, self._boots[node] = self._boots.get(node), beat.boot
         if known not in (None, beat.boot):
-            _log.info("node began a new run", peer=hex_id(node))
+            _log.info("peer node restarted", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node or (not rest.leader and node in rest.nodes))
         if beat.resting == self._behind.get(node, 0):
             self._disagreed.pop(node, None)
@@ -137,7 +137,7 @@ class Hibernation:
         self._disagreed[node] += 1
         if self._disagreed[node] >= DIGESTS_MAX:
             del self._disagreed[node]
-            _log.info("leader's node no longer knows what rests behind it", peer=hex_id(node))
+            _log.info("leader's node lost track of hibernating groups", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node)
 
     def unreachable(self, node: NodeId) -> None:

@@ -239,7 +239,7 @@ class Host(HostView):
         OutcomeUnknown (accepted, then leadership was lost or the deadline passed: it may still take effect).
         """
         if len(payload) > COMMAND_BYTES_MAX:
-            raise InvalidArgument("raft.command_too_large", f"a command has at most {COMMAND_BYTES_MAX} bytes")
+            raise InvalidArgument("raft.command_too_large", f"a command must be at most {COMMAND_BYTES_MAX} bytes")
         return await self._propose(group, payload, deadline)
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
@@ -264,7 +264,7 @@ class Host(HostView):
         """
         applied = await self._propose(group, change, deadline)
         if not isinstance(applied.result, Configuration):
-            raise InvariantViolation("a membership change was applied as something else", group=group)
+            raise InvariantViolation("a membership change returned an unexpected result", group=group)
         if not applied.result.is_joint:
             return applied.result
         replica = self._replica(group)
@@ -389,7 +389,7 @@ class Host(HostView):
                 self._engine.spawn(group, self._compaction.compact(replica, now, pinned=pinned), name="compact")
 
     def _task_failed(self, name: str, error: BaseException) -> None:
-        _log.critical("a task of the host failed", task=name, exc_info=error)
+        _log.critical("Raft host task failed", task=name, exc_info=error)
         self._die(error)
 
     def _die(self, error: BaseException) -> None:

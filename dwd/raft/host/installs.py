@@ -105,7 +105,7 @@ class Installs:
             try:
                 await self._applier.install(path, snapshot)
             except (NoSpace, Busy) as error:
-                _log.error("a snapshot cannot be installed yet", group=self._group, error=error.message)
+                _log.error("snapshot cannot be installed yet", group=self._group, error=error.message)
                 await asyncio.sleep(INSTALL_RETRY_SECONDS)
             else:
                 return

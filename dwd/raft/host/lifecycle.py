@@ -82,7 +82,7 @@ class Lifecycle:
     async def bootstrap(self, group: GroupId, configuration: Configuration) -> None:
         own = configuration.on_node(self._context.node)
         if own is None:
-            raise InvalidArgument("raft.bootstrap", "the first configuration has no member on this node", group=group)
+            raise InvalidArgument("raft.bootstrap", "the initial configuration has no member on this node", group=group)
         async with self._turn(group):
             if group in self._engine.replicas or group in self._engine.broken or group in self._context.log.recovered():
                 return
@@ -114,9 +114,13 @@ class Lifecycle:
                 return
             broken = self._engine.broken.get(group)
             if broken is not None and broken.replica == replica:
-                raise Conflict("raft.replica_broken", "a replica that broke never comes back as itself", group=group)
+                raise Conflict(
+                    "raft.replica_broken", "a failed replica cannot be recreated with the same ID", group=group
+                )
             if present is not None and group not in self._given_up and self._in_use(present):
-                raise Conflict("raft.replica_in_use", "a working replica of the group lives here", group=group)
+                raise Conflict(
+                    "raft.replica_in_use", "this node already has a working replica of the group", group=group
+                )
             await self._forget(group)
             self._given_up.discard(group)
             await self._begin(group, replica, EMPTY_HARD_STATE, (), witness=witness)
@@ -175,8 +179,8 @@ class Lifecycle:
         if position.index > 0:
             raise Conflict(
                 "raft.log_missing",
-                f"there is a database of group {group} at index {position.index}, but no log of it",
-                hint="restore the log directory; if this node is meant to begin anew, empty its data directory",
+                f"group {group} has a database at index {position.index}, but its log is missing",
+                hint="restore the log directory, or empty the data directory to reset this node",
                 group=group,
             )
 
@@ -211,7 +215,7 @@ class Lifecycle:
         """What is left of a broken one stays until a leader has it replaced: it may be all there is."""
         try:
             if log.doubt is Doubt.CORRUPT:
-                raise Corrupt("raft.log_corrupt", "the log of this replica has holes", group=log.group)
+                raise Corrupt("raft.log_corrupt", "the log of this replica has gaps", group=log.group)
             await self._open(log)
         except (StorageFailed, Busy):
             raise
@@ -227,7 +231,7 @@ class Lifecycle:
             position = await lane.submit(machine.position)
             log, write = reconcile(log, position)
             if write is not None:
-                _log.warning("log reset to the state machine", group=log.group)
+                _log.warning("log reset to the state machine's position", group=log.group)
                 await self._context.log.write([write])
             self._run(log, machine, position, lane)
         except BaseException:

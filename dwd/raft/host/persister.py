@@ -165,7 +165,7 @@ class Persister:
         self._retry_at = self._clock.monotonic() + pause
         if isinstance(error, NoSpace) and self.refusal is None:
             self.refusal, self.refused_at = error, self._clock.monotonic()
-            _log.error("the log's disk is full: nothing is written until there is space", error=error.message)
+            _log.error("log disk is full: writes are paused until space is freed", error=error.message)
 
     def _ended(self, batch: _Batch, fate: _WriteState) -> None:
         batch.fate = fate
@@ -173,7 +173,7 @@ class Persister:
             first = self._in_flight.popleft()
             if first.writes and self.refusal is not None:
                 self.refusal = None
-                _log.info("the log's disk has space again")
+                _log.info("log disk has free space again")
             for done in first.callbacks:
                 done()
         if self._refused and all(waiting.fate is not _WriteState.OPEN for waiting in self._in_flight):

@@ -106,7 +106,7 @@ class Proposals:
         message = f"the leader cannot write: {reason.message}"
         for proposal in self._waiting:
             if isinstance(reason, NoSpace):
-                proposal.fail(NoSpace("raft.no_space", message, hint="free some space"))
+                proposal.fail(NoSpace("raft.no_space", message, hint="free up disk space"))
             else:
                 proposal.fail(Busy(reason.code, message, hint=reason.hint))
         self._waiting.clear()
@@ -168,7 +168,7 @@ class Proposals:
         """
         self.lost_leadership()
         for proposal in self._handed.values():
-            proposal.fail(_unknown(self._group, "the replica stopped while the command was on its way to the log"))
+            proposal.fail(_unknown(self._group, "the replica stopped while the command was being written to the log"))
         for proposal in self._waiting:
             proposal.fail(error)
         self._handed.clear()
@@ -186,5 +186,7 @@ def _unknown(group: GroupId, message: str) -> OutcomeUnknown:
 
 def _overwritten(group: GroupId) -> Unavailable:
     return Unavailable(
-        "raft.overwritten", "another leader's entry took the command's place; nothing was changed", group=group
+        "raft.overwritten",
+        "the command was overwritten by an entry from another leader; nothing was changed",
+        group=group,
     )

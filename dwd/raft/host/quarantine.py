@@ -40,7 +40,7 @@ class Quarantines:
         if not any(voter.role is MemberRole.VOTER for voter in voters if voter.replica != replica.id):
             raise SafetyRefused(
                 "raft.quarantine_alone",
-                f"the only voter with data of group {replica.group} has nobody to be re-seeded by",
+                f"this is the only data voter of group {replica.group}, so no other replica can reseed it",
                 hint="restore the group from a backup, or add voters",
             )
         replica.applier.halt()

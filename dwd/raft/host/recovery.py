@@ -27,7 +27,7 @@ def reconcile(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, L
     if machine.index < log.compacted.index:
         raise Corrupt(
             "raft.machine_behind",
-            f"the state machine stands at {machine.index}, before the log's first entry {log.compacted.index + 1}",
+            f"the state machine is at index {machine.index}, before the log's first entry {log.compacted.index + 1}",
             group=log.group,
         )
     if machine.index > last or machine.term > _term_at(log, machine.index):

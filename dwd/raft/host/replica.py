@@ -254,7 +254,7 @@ class Replica:
         """A snapshot has replaced the state."""
         if self.quarantined is not None:
             RESEEDED.add(1, group=self.group)
-            _log.warning("replica is re-seeded and out of quarantine", **self.names(), reason=self.quarantined)
+            _log.warning("replica reseeded and released from quarantine", **self.names(), reason=self.quarantined)
             self.quarantined = None
             self.core.allow_leading(allowed=True)
 
@@ -389,4 +389,6 @@ class Replica:
 
 
 def quarantined(group: GroupId) -> Unavailable:
-    return Unavailable("raft.quarantined", "this node's copy of the group is not trusted; ask another", group=group)
+    return Unavailable(
+        "raft.quarantined", "this node's replica of the group is quarantined; use another node", group=group
+    )

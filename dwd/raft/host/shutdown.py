@@ -43,10 +43,10 @@ async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, sec
         try:
             await transfer(group, deadline)
         except (DwError, TimeoutError) as error:
-            _log.info("leadership not handed over", group=group, error=str(error))
+            _log.info("leadership transfer failed", group=group, error=str(error))
             return False
         return True
 
     moved = sum(await asyncio.gather(*(one(group) for group in led)))
     HANDED_OVER.add(moved, reason="stop")
-    _log.info("leaderships handed over", groups=moved, of=len(led), seconds=round(clock.monotonic() - began, 3))
+    _log.info("leaderships transferred", groups=moved, of=len(led), seconds=round(clock.monotonic() - began, 3))

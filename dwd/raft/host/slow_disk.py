@@ -70,7 +70,7 @@ class SlowDisk:
         if self._pace.judge(now):
             say = _log.warning if self._pace.slow else _log.info
             told = None if seconds is None else round(seconds, 3)
-            say("log disk is slow" if self._pace.slow else "log disk is fast again", sync_p99_seconds=told)
+            say("log disk is slow" if self._pace.slow else "log disk is no longer slow", sync_p99_seconds=told)
             self._not_before.clear()
         if self._pace.slow or self.has_poor_links():
             self._give_away(now)
@@ -100,7 +100,7 @@ class SlowDisk:
         try:
             await self._transfer(group, self._clock.monotonic() + TRANSFER_SECONDS)
         except DwError as error:
-            _log.info("leadership was not handed over", group=group, reason=reason, error=error.message)
+            _log.info("leadership transfer failed", group=group, reason=reason, error=error.message)
         else:
             HANDED_OVER.add(1, reason=reason)
-            _log.warning("leadership handed over", group=group, reason=reason)
+            _log.warning("leadership transferred", group=group, reason=reason)

@@ -23,12 +23,12 @@ async def submit(
     group, began = replica.group, clock.monotonic()
     if replica.soft.role is not Role.LEADER:
         raise NotLeader(
-            "raft.not_leader", "this node does not lead the group", group=group, leader_node=replica.leadership.node
+            "raft.not_leader", "this node is not the group leader", group=group, leader_node=replica.leadership.node
         )
     with tracing.span("raft.commit", group=group) as span:
         try:
             if deadline <= began:
-                raise DeadlineExceeded("raft.not_proposed", "the deadline had passed; nothing was changed", group=group)
+                raise DeadlineExceeded("raft.not_proposed", "the deadline has passed; nothing was changed", group=group)
             future: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
             replica.proposals.add(wish, deadline, future)
             engine.stir(group)

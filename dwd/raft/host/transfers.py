@@ -182,11 +182,13 @@ class Transfers:
             except NotFound:
                 transfer.restart()
             except NoSpace as error:
-                _log.error("no space for a snapshot", **replica.names(), error=str(error))
+                _log.error("not enough free space for a snapshot", **replica.names(), error=str(error))
                 await self._on_disk(replica.group, transfer.file.discard)
                 break
             except (Unavailable, Busy, Corrupt) as error:
-                _log.warning("snapshot transfer broke", **replica.names(), offset=transfer.offset, error=str(error))
+                _log.warning(
+                    "snapshot transfer interrupted", **replica.names(), offset=transfer.offset, error=str(error)
+                )
             breaks = 1 if transfer.offset > before else breaks + 1
             await asyncio.sleep(BACKOFF_SECONDS[breaks - 1])
         return None
@@ -196,7 +198,7 @@ class Transfers:
         header = transfer.header or await self._open(replica, transfer)
         while transfer.offset < header.bytes_total:
             if replica.closed:
-                raise Unavailable("raft.replica_stopped", "the replica that wanted the snapshot is gone")
+                raise Unavailable("raft.replica_stopped", "the replica that requested the snapshot has stopped")
             await self._fetch_range(replica, transfer, header)
         try:
             await self._on_disk(replica.group, partial(transfer.file.finish, header.bytes_total, header.digest))
@@ -243,7 +245,7 @@ class Transfers:
             end = min(end, transfer.offset + RANGE_BYTES)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
             if (await self._header(items, self._options.snapshot_copy_seconds)).token != header.token:
-                raise Corrupt("raft.snapshot_malformed", "the sender goes on with another copy")
+                raise Corrupt("raft.snapshot_malformed", "the sender switched to a different snapshot")
             while (item := await self._next(items, self._options.snapshot_chunk_seconds)) is not None:
                 extents = _verified(item, Extent(offset=transfer.offset, length=end - transfer.offset))
                 await self._on_disk(replica.group, partial(transfer.file.write, extents, item.data))
@@ -266,13 +268,13 @@ class Transfers:
     async def _header(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotHeader:
         header = await self._next_item(items, seconds)
         if not isinstance(header, SnapshotHeader):
-            raise Corrupt("raft.snapshot_malformed", "a snapshot transfer starts without its header")
+            raise Corrupt("raft.snapshot_malformed", "the snapshot transfer has no header")
         return header
 
     async def _next(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotChunk | None:
         item = await self._next_item(items, seconds)
         if isinstance(item, SnapshotHeader):
-            raise Corrupt("raft.snapshot_malformed", "a second header in a snapshot transfer")
+            raise Corrupt("raft.snapshot_malformed", "duplicate header in the snapshot transfer")
         return item
 
     async def _next_item(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotItem | None:
@@ -281,14 +283,14 @@ class Transfers:
             async with asyncio.timeout(seconds):
                 return await anext(items)
         except TimeoutError as error:
-            raise Unavailable("raft.snapshot_slow", f"nothing came for {seconds:g} s") from error
+            raise Unavailable("raft.snapshot_slow", f"no snapshot data received for {seconds:g} s") from error
         except StopAsyncIteration:
             return None
         except (Unavailable, Busy, NotFound, Corrupt):
             raise
         except DwError as error:
             # Its trouble (a failed disk, say) is not this node's.
-            raise Unavailable("raft.snapshot_refused", f"the sender cannot serve it: {error}") from error
+            raise Unavailable("raft.snapshot_refused", f"the sender cannot serve the snapshot: {error}") from error
 
     def _refute(self, transfer: _Transfer, header: SnapshotHeader) -> None:
         """The file is not the sender's: once more through its pages; if that does not help, the copy is bad."""
@@ -322,12 +324,12 @@ def _verified(chunk: SnapshotChunk, wanted: Extent) -> tuple[Extent, ...]:
     at = wanted.offset
     for extent in extents:
         if extent.length <= 0 or extent.offset < at or extent.offset % PAGE_BYTES or extent.end > wanted.end:
-            raise Corrupt("raft.snapshot_malformed", "a chunk of a snapshot is out of place")
+            raise Corrupt("raft.snapshot_malformed", "a snapshot chunk is at the wrong offset")
         at = extent.end
     if sum(extent.length for extent in extents) != len(chunk.data):
-        raise Corrupt("raft.snapshot_malformed", "a chunk of a snapshot is not as long as it says")
+        raise Corrupt("raft.snapshot_malformed", "a snapshot chunk has the wrong length")
     if google_crc32c.value(chunk.data) != chunk.crc32c:
-        raise Corrupt("raft.snapshot_checksum", f"the chunk at {chunk.offset} fails its checksum")
+        raise Corrupt("raft.snapshot_checksum", f"checksum mismatch in the chunk at offset {chunk.offset}")
     SNAPSHOT_BYTES.add(len(chunk.data), direction="received")
     return extents
 

@@ -41,7 +41,7 @@ class WitnessMachine:
 
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
         del target
-        raise NotFound("raft.witness", "a witness holds no data to copy")
+        raise NotFound("raft.witness", "a witness stores no data to copy")
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
         """Nothing to be read: the position is the whole snapshot."""
@@ -57,7 +57,7 @@ class WitnessMachine:
         return Scan(finished=True, rows=0)
 
     def quarantine(self, reason: str) -> None:
-        raise InvariantViolation(f"a witness has no state to distrust: {reason}")
+        raise InvariantViolation(f"a witness has no state to quarantine: {reason}")
 
     def version(self) -> int:
         return 0

@@ -114,7 +114,7 @@ class LogSegments:
     def committed(self, notes: Sequence[object]) -> None:
         for note in notes:
             if not isinstance(note, LogNote):
-                raise InvariantViolation(f"a note of type {type(note).__name__} in the Raft log")
+                raise InvariantViolation(f"unexpected note of type {type(note).__name__} in the Raft log")
             for change in note.changes:
                 self._change(change)
 

@@ -54,7 +54,9 @@ ENTRY_HEADER_BYTES = _ENTRY.size + _CRC.size
 if not COMMAND_BYTES_MAX <= ENTRY_PAYLOAD_BYTES_MAX or (
     FRAME_ENTRIES_BYTES + ENTRY_HEADER_BYTES + ENTRY_PAYLOAD_BYTES_MAX + 64 * KIB > FRAME_BYTES_MAX
 ):
-    raise InvariantViolation("the largest command must fit an entry, and a full frame and one more entry a frame")
+    raise InvariantViolation(
+        "the largest command must fit in an entry, and a full frame plus one entry must fit in a frame"
+    )
 
 
 class RecordKind(IntEnum):
@@ -138,9 +140,9 @@ def decode_write(group: GroupId, replica: ReplicaId, payload: memoryview) -> tup
             places.append(EntryPlace(offset=at, length=size))
             at += size
     except struct.error as error:
-        raise Corrupt("raft.log_record", "a record of the log is cut short", group=group) from error
+        raise Corrupt("raft.log_record", "a log record is truncated", group=group) from error
     if at != len(payload):
-        raise Corrupt("raft.log_record", "a record of the log has bytes too many", group=group)
+        raise Corrupt("raft.log_record", "a log record has trailing bytes", group=group)
     write = LogWrite(
         group=group,
         replica=replica,
@@ -160,7 +162,7 @@ def decode_entry(content: memoryview) -> tuple[Entry, int]:
     end = ENTRY_HEADER_BYTES + length
     payload = bytes(content[ENTRY_HEADER_BYTES:end])
     if len(payload) != length or stated != crc32c(payload, crc32c(bytes(content[: _ENTRY.size]))):
-        raise Corrupt("raft.log_entry", f"log entry {index} fails its checksum", index=index)
+        raise Corrupt("raft.log_entry", f"checksum mismatch in log entry {index}", index=index)
     entry = Entry(index=LogIndex(index), term=Term(term), kind=EntryKind(kind), stamp=Stamp(stamp), payload=payload)
     return entry, end
 
@@ -182,7 +184,7 @@ def encode_position(meta: SnapshotMeta) -> bytes:
 def decode_position(content: memoryview) -> tuple[SnapshotMeta, int]:
     """The position and its bytes. Raises Corrupt."""
     if len(content) < _POSITION.size:
-        raise Corrupt("raft.log_record", "a position in the log is cut short")
+        raise Corrupt("raft.log_record", "a log position is truncated")
     index, term, stamp, length = _POSITION.unpack_from(content)
     end = _POSITION.size + length
     meta = SnapshotMeta(
@@ -225,9 +227,9 @@ def decode_group_opening(group: GroupId, replica: ReplicaId, payload: memoryview
         doubt, witness, term, vote, commit, last_index, last_term = _GROUP.unpack_from(payload)
         compacted, _ = decode_position(payload[_GROUP.size :])
     except struct.error as error:
-        raise Corrupt("raft.log_record", "an opening record is cut short", group=group) from error
+        raise Corrupt("raft.log_record", "an opening record is truncated", group=group) from error
     if doubt >= len(_DOUBTS):
-        raise Corrupt("raft.log_record", f"unknown doubt {doubt} in an opening record", group=group)
+        raise Corrupt("raft.log_record", f"unknown verification state {doubt} in an opening record", group=group)
     return GroupOpening(
         group=group,
         replica=replica,
@@ -249,6 +251,6 @@ def _part(write: LogWrite, start: int, end: int) -> LogWrite:
 
 def _entry_header(entry: Entry) -> bytes:
     if len(entry.payload) > ENTRY_PAYLOAD_BYTES_MAX:
-        raise InvalidArgument("raft.entry_size", f"log entry {entry.index} has {len(entry.payload)} bytes")
+        raise InvalidArgument("raft.entry_size", f"log entry {entry.index} is too large ({len(entry.payload)} bytes)")
     fixed = _ENTRY.pack(entry.index, entry.term, entry.stamp, entry.kind, len(entry.payload))
     return fixed + _CRC.pack(crc32c(entry.payload, crc32c(fixed)))

@@ -203,7 +203,7 @@ class Replay:
             case RecordKind.OPENED:
                 return
             case _:
-                raise Corrupt("raft.log_record", f"a frame of unknown kind {header.kind} in the Raft log")
+                raise Corrupt("raft.log_record", f"unknown frame type {header.kind} in the Raft log")
 
     def _open(self, opening: GroupOpening) -> None:
         group = self._groups.get(opening.group)
@@ -256,6 +256,6 @@ def _check_version(event: SegmentBegun) -> None:
     if version > RECORDS_VERSION:
         raise VersionRefused(
             "raft.log_version",
-            f"the Raft log has records of version {version}, this daemon reads up to {RECORDS_VERSION}",
-            hint="start the newer daemon on this data",
+            f"the Raft log has version {version} records, but this daemon supports up to {RECORDS_VERSION}",
+            hint="use a newer dwd binary with this data",
         )

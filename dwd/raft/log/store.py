@@ -103,7 +103,7 @@ class RaftLog:
         opened = await asyncio.to_thread(open_log, files, directory, rng, options.segment_bytes, distrusted=distrusted)
         for damage in opened.damages:
             _log.error(
-                "log damaged",
+                "log is corrupt",
                 verdict=damage.verdict.value,
                 segment=damage.segment,
                 offset=damage.offset,
@@ -111,7 +111,7 @@ class RaftLog:
             )
         for log in opened.logs.values():
             if log.doubt is not Doubt.NONE:
-                _log.warning("log in doubt", group=log.group, replica=log.replica, doubt=log.doubt.value)
+                _log.warning("log tail is unverified", group=log.group, replica=log.replica, doubt=log.doubt.value)
         count = sum(len(log.entries) for log in opened.logs.values())
         _log.info("log recovered", groups=len(opened.logs), entries=count, segments=len(opened.segments))
         return cls(files=files, opened=opened, options=options, on_fatal=on_fatal, start_worker=start_worker)
@@ -133,7 +133,7 @@ class RaftLog:
         if recent_first is not None and first >= recent_first:
             return _limited(self._recent.slice(group, first, last), bytes_max, first)
         if index is None or first < index.first or first > index.last:
-            raise NotFound("raft.log_compacted", f"group {group} holds no entry {first}", group=group, index=first)
+            raise NotFound("raft.log_compacted", f"group {group} has no log entry {first}", group=group, index=first)
         stored_last = min(last, index.last if recent_first is None else recent_first - 1)
         newer = self._recent.slice(group, stored_last + 1, last)
         runs = index.runs(first, stored_last, bytes_max)
@@ -142,7 +142,9 @@ class RaftLog:
         except (StorageFailed, Corrupt):
             now = self._groups.get(group)
             if now is not index or first < now.first:
-                raise NotFound("raft.log_compacted", f"entry {first} of group {group} is gone", group=group) from None
+                raise NotFound(
+                    "raft.log_compacted", f"log entry {first} of group {group} was compacted", group=group
+                ) from None
             raise
         if len(entries) == stored_last + 1 - first:
             entries += newer
@@ -164,7 +166,7 @@ class RaftLog:
         try:
             _ = await self._writer.submit([frame], note=note, done=done)
         except (Busy, NoSpace, StorageFailed):
-            _log.info("compaction of the log put off", group=group)
+            _log.info("log compaction deferred", group=group)
 
     def bytes_held(self, group: GroupId) -> int:
         index = self._groups.get(group)
@@ -230,7 +232,7 @@ class RaftLog:
                 last = write.reset.index
             for entry in write.entries:
                 if entry.index > last + 1:
-                    raise InvariantViolation(f"log entry {entry.index} after {last}", group=write.group)
+                    raise InvariantViolation(f"log entry {entry.index} does not follow {last}", group=write.group)
                 last = entry.index
             staged[write.group] = index, last
             indexes.append(index)
@@ -282,7 +284,7 @@ class RaftLog:
                 remove_durably(self._files, self._policy.path(segment))
                 removed.append(segment)
         except StorageFailed as error:
-            _log.warning("segment not removed", segment=segments[len(removed)], error=str(error))
+            _log.warning("failed to remove log segment", segment=segments[len(removed)], error=str(error))
         return removed
 
     def _removed(self, future: asyncio.Future[list[int]]) -> None:
@@ -303,9 +305,9 @@ class RaftLog:
                 try:
                     entry, size = decode_entry(content)
                 except struct.error as error:
-                    raise Corrupt("raft.log_entry", "a log entry is cut short", segment=run.segment) from error
+                    raise Corrupt("raft.log_entry", "a log entry is truncated", segment=run.segment) from error
                 if entry.index != first + len(entries):
-                    raise Corrupt("raft.log_entry", f"log entry {entry.index} where another belongs")
+                    raise Corrupt("raft.log_entry", f"log entry {entry.index} is at the wrong position")
                 entries.append(entry)
                 content = content[size:]
         return entries
@@ -357,7 +359,7 @@ def _place(index: GroupIndex, write: LogWrite, sizes: tuple[int, ...], position:
 def _limited(entries: Sequence[Entry], bytes_max: int, first: int) -> tuple[Entry, ...]:
     """As many of `entries` as `bytes_max` allows, at least one. Raises NotFound if there is none."""
     if not entries:
-        raise NotFound("raft.log_entry_absent", f"the log holds no entry {first}", index=first)
+        raise NotFound("raft.log_entry_absent", f"the log has no entry {first}", index=first)
     taken, total = 0, 0
     for entry in entries:
         total += len(entry.payload)

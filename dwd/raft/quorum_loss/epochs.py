@@ -35,7 +35,7 @@ TELL_SECONDS = 60.0
 PEERS_MAX = 10_000
 REFUSED = counter(
     "dwd.raft.epoch_refused",
-    "Frames and calls of another recovery epoch, refused",
+    "Frames and calls rejected because of a recovery epoch mismatch",
     "{frame}",
     labels=("peer",),
     needed_by=Audience.ON_CALL,
@@ -121,14 +121,14 @@ class Epochs:
             if epoch == record.epoch:
                 return EpochAction.ACCEPT
             if epoch < record.epoch:
-                self._tell(peer, epoch, "a node of an older recovery epoch is refused: it has to be wiped")
+                self._tell(peer, epoch, "rejected a node from an older recovery epoch: that node must be wiped")
                 return EpochAction.REFUSE_OLD
             if record.order is None or record.order.epoch != epoch:
                 if self._holds():
                     await self._fence(peer, epoch)
                     return EpochAction.REFUSE
                 await self._save(Record(epoch=epoch))
-                _log.info("recovery epoch taken over", epoch=epoch_name(epoch), peer=hex_id(peer))
+                _log.info("recovery epoch adopted", epoch=epoch_name(epoch), peer=hex_id(peer))
                 return EpochAction.ACCEPT
         await self._obey()
         return EpochAction.ACCEPT if epoch == self._record.epoch else EpochAction.REFUSE
@@ -142,9 +142,11 @@ class Epochs:
             if record.epoch != order.plan.epoch:
                 raise Conflict(
                     "recover.epoch_changed",
-                    f"this node is at recovery epoch {epoch_name(record.epoch)}, the order begins at "
-                    f"{epoch_name(order.plan.epoch)}",
-                    hint="make a new plan: `dwctl cluster recover plan`",
+                    (
+                        f"this node is at recovery epoch {epoch_name(record.epoch)}, but the plan expects "
+                        f"{epoch_name(order.plan.epoch)}"
+                    ),
+                    hint="run `dwctl cluster recover plan` to create a new plan",
                 )
             await self._save(Record(epoch=record.epoch, order=order, done=record.done))
 
@@ -188,11 +190,15 @@ def epoch_name(epoch: int) -> str:
 def fenced(own: int, by: int, path: Path) -> SafetyRefused:
     return SafetyRefused(
         "node.fenced",
-        f"the cluster lost its quorum and was recovered without this node (recovery epoch {epoch_name(by)}; the data "
-        f"here is of epoch {epoch_name(own)}): what lies here may differ from what the cluster agreed on since",
-        hint=f"this data must not be served again. To bring the node back: empty {path.parent} (move `devices` aside "
-        "and back again to keep the fragments on them), keep node.identity_dir, and start dwd: it then gets its "
-        "replicas from the cluster. To look at what was not saved, copy the directory first",
+        (
+            "the cluster lost quorum and was recovered without this node (cluster recovery epoch "
+            f"{epoch_name(by)}, local epoch {epoch_name(own)}); local data may have diverged from the cluster"
+        ),
+        hint=(
+            "do not serve this data again. To inspect what was lost, copy the directory first. To rejoin, empty "
+            f"{path.parent} (move `devices` aside and back to keep its fragments), keep node.identity_dir, and "
+            "start dwd. The node then gets its replicas from the cluster"
+        ),
     )
 
 
@@ -225,7 +231,7 @@ def _load(files: Files, path: Path) -> Record:
         document = json.loads(files.read(path))
         form = document["format"]
         if form != FORMAT:
-            raise VersionRefused("raft.recovery_format", f"{path} has format {form}, this dwd reads {FORMAT}")
+            raise VersionRefused("raft.recovery_format", f"{path} has format {form}, but this dwd supports {FORMAT}")
         orders = {
             name: decode_order(json.dumps(document[name]).encode()) if document[name] is not None else None
             for name in ("order", "done")

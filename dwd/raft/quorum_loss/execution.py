@@ -79,12 +79,12 @@ class Execution:
                 if mine is not None:
                     voter = only_voter(self._node, mine.replica)
                     await self._host.force_sole_voter(plan.group, last=plan.kept, voter=voter, term=mine.term)
-                    _log.warning("group carried on from here alone", group=plan.group, kept=plan.kept)
+                    _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
                 elif plan.chosen:
                     self._host.give_up(plan.group)
             await self._epochs.commit(order)
             _log.warning(
-                "cluster recovered without its quorum",
+                "cluster recovered from quorum loss",
                 epoch=epoch_name(order.epoch),
                 plan=order.plan.hash,
                 ordered_by=order.ordered_by,
@@ -104,8 +104,8 @@ class Execution:
             if told != seen and not half_done:
                 raise Conflict(
                     "recover.stale",
-                    f"group {plan.group} changed on this node since the plan was made",
-                    hint="make a new plan: `dwctl cluster recover plan`",
+                    f"group {plan.group} has changed on this node since the plan was created",
+                    hint="run `dwctl cluster recover plan` to create a new plan",
                 )
 
 
@@ -146,4 +146,4 @@ def _unfit(status: GroupStatus) -> str:
         return f"{BROKEN}: {status.failed.message}"
     if status.quarantined is not None:
         return f"quarantined: {status.quarantined}"
-    return "a witness, holds no data" if status.witness else ""
+    return "witness, stores no data" if status.witness else ""

@@ -299,7 +299,7 @@ def decode_order(encoded: bytes) -> RecoveryOrder:
             ordered_unix_ms=int(document["ordered_unix_ms"]),
         )
     except (ValueError, KeyError, TypeError) as error:
-        raise Corrupt("raft.recovery_order", "an order of a recovery cannot be read") from error
+        raise Corrupt("raft.recovery_order", "the recovery request cannot be read") from error
 
 
 def _group_of(document: Any) -> GroupPlan:

@@ -59,8 +59,8 @@ async def _apply_rest(
         except NotFound as error:
             raise Conflict(
                 "recover.log_changed",
-                f"the log of group {group} is not what it was when the plan was made",
-                hint="make a new plan: `dwctl cluster recover plan`",
+                f"the log of group {group} has changed since the plan was created",
+                hint="run `dwctl cluster recover plan` to create a new plan",
             ) from error
         await lane.submit(partial(machine.apply, entries))
         position = await lane.submit(machine.position)
@@ -73,7 +73,9 @@ async def _make_durable(machine: StateMachine, lane: Lane, position: SnapshotMet
         if index is not None and index >= position.index:
             return
         await asyncio.sleep(CHECKPOINT_PAUSE_SECONDS)
-    raise Busy("recover.long_reader", "a long reader keeps the state from becoming durable", hint="try again")
+    raise Busy(
+        "recover.long_reader", "a long-running read prevents the state from being flushed to disk", hint="try again"
+    )
 
 
 def only_voter(node: NodeId, replica: ReplicaId) -> Member:

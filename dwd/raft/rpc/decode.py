@@ -98,15 +98,15 @@ def snapshot_item(item: pb.SnapshotItem) -> SnapshotItem:
                 extents = tuple(Extent(offset=offset, length=length) for offset, length in cut)
                 return SnapshotChunk(offset=chunk.offset, data=chunk.data, crc32c=chunk.crc32c, extents=extents)
             case _:
-                raise Corrupt("raft.snapshot_malformed", "an item of a snapshot transfer is neither header nor chunk")
+                raise Corrupt("raft.snapshot_malformed", "a snapshot message is neither a header nor a chunk")
     except ValueError as error:
-        raise Corrupt("raft.snapshot_malformed", f"an item of a snapshot cannot be read: {error}") from error
+        raise Corrupt("raft.snapshot_malformed", f"a snapshot message cannot be read: {error}") from error
 
 
 def _parcel(parcel: pb.Parcel) -> Parcel:
     body = parcel.WhichOneof("body")
     if body is None:
-        raise Corrupt("raft.frame_malformed", "a parcel without a message")
+        raise Corrupt("raft.frame_malformed", "a frame entry has no message")
     return _READ[body](ReplicaId(parcel.source), ReplicaId(parcel.target), Term(parcel.term), getattr(parcel, body))
 
 

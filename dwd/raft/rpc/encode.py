@@ -243,4 +243,4 @@ _FILL: dict[type, Callable[[pb.Parcel, Any], None]] = {
 }
 
 if {*_FILL, m.Append, Absent, Beat, Pace} != set(Parcel.__args__):
-    raise InvariantViolation("a message has no form on the wire")
+    raise InvariantViolation("a message type has no wire encoding")

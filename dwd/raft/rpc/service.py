@@ -78,7 +78,7 @@ class RaftService:
     def handler(self) -> TransportHandler:
         """Raises Unavailable before the host has started, and after it stopped."""
         if self._handler is None:
-            raise Unavailable("raft.not_running", "this node does not run its groups yet, or no longer")
+            raise Unavailable("raft.not_running", "Raft has not started on this node yet, or has stopped")
         return self._handler
 
     async def deliver(self, _: object, context: Context) -> bytes:
@@ -91,9 +91,11 @@ class RaftService:
             self._silence.heard.add(caller)
             source, target, epoch, parcels, self._silence.gaps.asked_ms[caller] = decode.frame(encoded)
             if source != caller:
-                raise PermissionDenied("raft.wrong_source", "a node speaks for another")
+                raise PermissionDenied(
+                    "raft.wrong_source", "the sender's identity does not match the source of the message"
+                )
             if target != self._node:
-                raise VersionRefused("raft.wrong_target", "this is not the node that was meant")
+                raise VersionRefused("raft.wrong_target", "the message is addressed to a different node")
             if epoch != self._epochs.current:
                 await self.check_epoch(caller, epoch)
             for group, messages in parcels.items():
@@ -108,7 +110,7 @@ class RaftService:
             REFUSED.add(1, reason="wire_version")
             if self._told.get(caller) != error.message:
                 self._told[caller] = error.message
-                _log.error("a node was refused", peer=hex_id(caller), error=error.message, hint=error.hint)
+                _log.error("node rejected", peer=hex_id(caller), error=error.message, hint=error.hint)
             raise
         _ = self._told.pop(caller, None)
 
@@ -121,8 +123,11 @@ class RaftService:
             self._announce(caller)
         raise PermissionDenied(
             "raft.epoch_refused",
-            f"the caller is of recovery epoch {epoch_name(epoch)}, this node of {epoch_name(self._epochs.current)}",
-            hint="the node of the older epoch has to be wiped",
+            (
+                f"the caller is at recovery epoch {epoch_name(epoch)}, but this node is at "
+                f"{epoch_name(self._epochs.current)}"
+            ),
+            hint="wipe the node with the older epoch",
         )
 
     async def fetch_snapshot(
@@ -157,5 +162,5 @@ def caller_node(context: Context) -> NodeId:
     """Raises PermissionDenied for anyone but a node."""
     node = peer_of(context).node_id
     if node is None:
-        raise PermissionDenied("raft.nodes_only", "only nodes of the cluster speak raft")
+        raise PermissionDenied("raft.nodes_only", "only cluster nodes can send Raft messages")
     return node

@@ -123,7 +123,7 @@ class GrpcTransport:
 
     def _open(self, node: NodeId, handler: TransportHandler) -> tuple[PeerStream, PeerStream]:
         if len(self._lanes) >= PEERS_MAX:
-            raise InvariantViolation("more peers than a cluster can have")
+            raise InvariantViolation("too many peers for one cluster")
         urgent, appends = (
             PeerStream(
                 node,
@@ -143,7 +143,7 @@ class GrpcTransport:
 
 
 def _failed(name: str, error: BaseException) -> None:
-    _log.error("a lane of the transport failed", task=name, exc_info=error)
+    _log.error("transport channel failed", task=name, exc_info=error)
 
 
 class PeerStream:
@@ -245,7 +245,7 @@ class PeerStream:
         return self._channel is None or self._channels.moved(self._node, ChannelKind.URGENT, self._channel)
 
     def _broken(self, reason: DwError, dropped: int) -> None:
-        _log.debug("stream broke", peer=hex_id(self._node), lane=self._name, error=repr(reason))
+        _log.debug("stream interrupted", peer=hex_id(self._node), lane=self._name, error=repr(reason))
         if dropped:
             DROPPED.add(dropped, queue=self._name)
         self._channels.suspect(self._node)

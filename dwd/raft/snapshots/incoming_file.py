@@ -38,7 +38,9 @@ class IncomingFile:
             free = shutil.disk_usage(self.path.parent).free
             needed = size - present + reserve_bytes
             if free < needed:
-                raise NoSpace("raft.snapshot_space", "no space for a snapshot", free_bytes=free, needed_bytes=needed)
+                raise NoSpace(
+                    "raft.snapshot_space", "not enough free space for a snapshot", free_bytes=free, needed_bytes=needed
+                )
         if not present:
             try:
                 copy_own(self.path)
@@ -79,9 +81,9 @@ class IncomingFile:
             file.close()
         self._filled = found
         if found != size:
-            raise Corrupt("raft.snapshot_size", f"{found} bytes came of {size} announced")
+            raise Corrupt("raft.snapshot_size", f"received {found} bytes, expected {size}")
         if digest and file_digest(self.path, size) != digest:
-            raise Corrupt("raft.snapshot_digest", "the file received is not the one that was sent")
+            raise Corrupt("raft.snapshot_digest", "checksum mismatch in the received snapshot")
 
     def move(self, path: Path) -> None:
         self._files.rename(self.path, path)

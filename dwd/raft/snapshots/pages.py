@@ -145,7 +145,7 @@ def read_extents(path: Path, extents: list[Extent]) -> bytes:
             parts.append(file.read(extent.length))
     data = b"".join(parts)
     if len(data) != sum(extent.length for extent in extents):
-        raise StorageFailed("raft.snapshot_short", "a copy is shorter than it was when made")
+        raise StorageFailed("raft.snapshot_short", "a snapshot file has been truncated")
     return data
 
 

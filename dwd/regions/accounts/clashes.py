@@ -51,13 +51,13 @@ def asked_merge(view: ControlView, federation: Federation, other: Account) -> Me
     if ended := [name for name in differences(view, other) if _protects(view, other, name)]:
         raise Conflict(
             "geo.protected_clash",
-            f"the other bucket named {other.name} protects its objects in other ways: {', '.join(ended)}",
-            hint="merge in its region instead, or first give this bucket the same settings",
+            f"the other bucket named {other.name} has different object protections: {', '.join(ended)}",
+            hint="run the merge in the other bucket's region, or apply the same settings to this bucket first",
         )
     if _is_strong(federation, other.name):
         raise Conflict(
             "geo.strong_clash",
-            f"a bucket named {other.name} is strong",
+            f"a bucket named {other.name} uses strong consistency",
             hint=f"run `dwctl geo bucket {other.name} --consistency local` in its region first",
         )
     return MergeBuckets(name=other.name, identity=other.identity, into=view.shared_bucket(other.name))

@@ -91,7 +91,7 @@ class AccountReceiver:
             while more:
                 page = await self._links.ask(region, AskAccounts(after=after, revoked=revoked), deadline=self._soon())
                 if page.more and page.until <= after:
-                    raise Corrupt("geo.malformed", f"region {region.name} sends pages that do not advance")
+                    raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
                 await self._merge_page(page.accounts)
                 after, more = page.until, page.more
 
@@ -115,7 +115,7 @@ class AccountReceiver:
         if clashes.is_clash(view, bucket):
             if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
                 await self._meta.control(command, deadline=self._soon())
-                _log.warning("two regions made a bucket of one name, and the two are one now", bucket=bucket.name)
+                _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
             if not here:
                 await self._merge(OfferedAccount(account=bucket))
@@ -128,12 +128,14 @@ class AccountReceiver:
             except Conflict as error:
                 if error.code != "objects.bucket_not_empty":
                     raise
-                _log.warning("a bucket that another region deleted holds objects here, and stays", bucket=bucket.name)
+                _log.warning(
+                    "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
+                )
                 await self._meta.control(ReviveBucket(name=bucket.name, identity=here), deadline=self._soon())
 
     async def _offered(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
         if sender.witness:
-            raise PermissionDenied("federation.witness", "a witness has no say over users, keys and buckets")
+            raise PermissionDenied("federation.witness", "a witness cannot change users, keys or buckets")
         await self._merge_page(offer.accounts)
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
 
@@ -147,7 +149,9 @@ class AccountReceiver:
         """An account that can never be merged is logged and passed over. The digests then go on differing."""
         account, box = one.account, b""
         if len(encode_value(one)) > ACCOUNT_BYTES_MAX:
-            _log.error("a bucket's documents are too large to travel; shorten them", bucket=account.name[:64])
+            _log.error(
+                "bucket configuration documents are too large to replicate; shorten them", bucket=account.name[:64]
+            )
             return
         if account.kind is AccountKind.BUCKET:
             box = self._keys.new_bucket_key(account.name)
@@ -157,7 +161,7 @@ class AccountReceiver:
         try:
             await self._meta.control(MergeAccount(account=account, box=box, profile=profile), deadline=self._soon())
         except InvalidArgument as error:
-            _log.error("an account of another region was refused", error=str(error))
+            _log.error("rejected an account from another region", error=str(error))
 
     def _can_merge(self) -> bool:
         return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION

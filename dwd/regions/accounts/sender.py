@@ -93,7 +93,7 @@ class AccountSender:
             raise
         except DwError as error:
             if not follower.pause_seconds:
-                _log.info("accounts wait", region=region.name, error=str(error))
+                _log.info("account replication is delayed", region=region.name, error=str(error))
             follower.back_off(self._clock.monotonic(), RETRY_SECONDS, RETRY_SECONDS)
         else:
             follower.pause_seconds = 0.0
@@ -110,7 +110,7 @@ class AccountSender:
 
     async def _answer(self, region: Region, ask: AskAccounts) -> AccountsPage:
         if region.witness:
-            raise PermissionDenied("federation.witness", "a witness gets no users, keys and buckets")
+            raise PermissionDenied("federation.witness", "users, keys and buckets are not replicated to a witness")
         query = ListAccounts(after=ask.after, revoked=ask.revoked)
         page = await self._meta.read(query, deadline=self._clock.monotonic() + ASK_SECONDS)
         offered = tuple(map(self._offered, page.accounts, page.boxes))

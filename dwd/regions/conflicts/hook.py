@@ -25,7 +25,7 @@ from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, writer_of
 
 MERGED_BYTES_MAX = BLOCK_BYTES
 _PROXY_FORMS = {
-    "a page of HTML": re.compile(rb"(\xef\xbb\xbf)?\s*<(!doctype html|html)", re.IGNORECASE),
+    "an HTML page": re.compile(rb"(\xef\xbb\xbf)?\s*<(!doctype html|html)", re.IGNORECASE),
     "gzip": re.compile(rb"\x1f\x8b\x08"),
 }
 
@@ -37,7 +37,7 @@ def hook_missing(name: str) -> NotFound:
     return NotFound(
         "geo.hook_missing",
         f"this region has no remote for the merge hook {name[:64]!r}" if name else "the bucket has no merge hook",
-        hint="name it with --hook REMOTE/PATH, after `dwctl remote add` in every region",
+        hint="run `dwctl remote add` in every region, then pass --hook REMOTE/PATH",
     )
 
 
@@ -51,7 +51,7 @@ async def merge_by(
     if webhook is None:
         raise hook_missing(name)
     if record.current is None or record.current_object is None:
-        raise InvariantViolation("a deletion is to be merged", bucket=case.row.name)
+        raise InvariantViolation("cannot merge a deletion", bucket=case.row.name)
 
     bodies: list[bytes] = []
 
@@ -85,5 +85,5 @@ def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> N
     """Keeps a proxy's login page, or an answer that was compressed on the way, from replacing the object."""
     for form, start in _PROXY_FORMS.items():
         if start.match(answer) and not any(map(start.match, sides)):
-            message = f"webhook {webhook.name} answered with {form}, which neither side is"
+            message = f"webhook {webhook.name} returned {form}, but neither version has that format"
             raise Conflict("notifying.webhook_declined", message, hint="check the proxies in front of the hook")

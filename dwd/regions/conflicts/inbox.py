@@ -41,7 +41,9 @@ def id_of(dot: int) -> str:
 def dot_of(text: str) -> Stamp:
     """Undoes `id_of`. Raises InvalidArgument."""
     if not _ID.fullmatch(text):
-        raise InvalidArgument("geo.conflict_id", f"{text[:32]!r} names no write", hint="see `dwctl geo conflict show`")
+        raise InvalidArgument(
+            "geo.conflict_id", f"{text[:32]!r} is not a valid conflict ID", hint="see `dwctl geo conflict show`"
+        )
     return Stamp(int(text, 16))
 
 
@@ -72,7 +74,7 @@ async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, de
     if not found:
         raise no_such_conflict(bucket)
     if len(found) > 1:
-        hint = f"name one with --id: `dwctl geo conflict list {bucket}` shows them"
+        hint = f"pass --id; run `dwctl geo conflict list {bucket}` to list the IDs"
         raise InvalidArgument("geo.several_conflicts", "the key has several conflicts", hint=hint)
     return found[0]
 
@@ -90,8 +92,8 @@ def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
     if needs_customer_key(side):
         raise InvalidArgument(
             "geo.conflict_customer_key",
-            "the object is encrypted with a key that only its client has",
-            hint="let the client copy the current object, then resolve with --keep loser",
+            "the object is encrypted with a customer-provided key",
+            hint="have the client copy the current object, then resolve with `--keep loser`",
         )
     return Unsealer(context.keys, row, side.key, side.sealing, b"")
 

@@ -31,7 +31,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 _RESOLVED = counter(
     "dwd.conflicts.resolved",
-    "Conflicts that were closed, by what was kept",
+    "Conflicts resolved, by the version kept",
     "{conflict}",
     labels=("kept",),
     needed_by=Audience.OWNERS,
@@ -67,7 +67,7 @@ class OpenConflict:
             raise InvalidArgument(
                 "geo.conflict_other_shard",
                 "the key with that suffix belongs to another shard",
-                hint="choose another --suffix, or save the loser with `dwctl geo conflict get`",
+                hint="choose another --suffix, or save the conflicting version with `dwctl geo conflict get`",
             )
         sealing = unsealer_of(self.context, self.row, lost).sealing_for(key)
         query = GetObject(bucket=bucket, key=lost.key, version=lost.version, limit=1)

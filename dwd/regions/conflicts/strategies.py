@@ -25,8 +25,8 @@ from dwd.objects.encryption import EncryptionMode
 
 SIDE_BYTES_MAX = 1 * MIB
 """Larger objects are not sent to a merge hook."""
-_CUSTOMER_KEY = "only its client has the key to it"
-_VERSIONED = "the bucket has kept versions since"
+_CUSTOMER_KEY = "it is encrypted with a customer-provided key"
+_VERSIONED = "versioning has since been enabled on the bucket"
 
 
 @frozen
@@ -48,9 +48,9 @@ def plan_for(  # noqa: PLR0911 - a table
 ) -> Plan:
     """Returns the plan of the bucket's strategy. Raises NotFound for a region not yet in the federation config."""
     if record.loser.is_unvoted:
-        return Plan(words="needs an operator: old disks took it without a vote")
+        return Plan(words="needs an operator: it was written to outdated disks without a vote")
     if record.is_early:
-        return Plan(words="waits for the winner to arrive")
+        return Plan(words="waiting for the winning version to arrive")
     due_unix_ms = stamp_ms(record.recorded) + settings.conflict_keep_days * DAY_MS
     expiry = Plan(keep=Keep.CURRENT, due_unix_ms=due_unix_ms, words="expires")
     rival = None if record.is_overtaken else record.current
@@ -63,14 +63,18 @@ def plan_for(  # noqa: PLR0911 - a table
         case Strategy.KEEP_ALL:
             if record.is_loser_deleted:
                 return Plan(words="needs an operator: it was deleted or has expired")
-            return _unless(_CUSTOMER_KEY if needs_customer_key(record.loser_row) else "", Keep.BOTH, "gets its own key")
+            return _unless(
+                _CUSTOMER_KEY if needs_customer_key(record.loser_row) else "",
+                Keep.BOTH,
+                "will be stored under its own key",
+            )
         case Strategy.PRIORITY:
             if rival is None or not (record.is_current_overtaken or _outranks(record.loser, rival, charter)):
                 return expiry
-            return _unless(_VERSIONED if versioned else "", Keep.LOSER, "takes the winner's place")
+            return _unless(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
         case Strategy.MERGE:
-            obstacle = "the key was written or deleted since" if rival is None else against_merging(record)
-            return _unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "goes to the merge hook")
+            obstacle = "the key has since been written or deleted" if rival is None else against_merging(record)
+            return _unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook")
         case _:
             assert_never(settings.strategy)
 
@@ -78,14 +82,14 @@ def plan_for(  # noqa: PLR0911 - a table
 def against_merging(record: ConflictRecord) -> str:
     """Returns why the sides cannot go to a merge hook, or nothing."""
     if record.current_object is None:
-        return "it lost to a deletion"
+        return "the winning change is a deletion"
     sides = (record.loser_row, record.current_object)
     if any(map(needs_customer_key, sides)):
         return _CUSTOMER_KEY
     if any(side.size > SIDE_BYTES_MAX for side in sides):
-        return "a side is too large for the hook"
+        return "one version is too large for the hook"
     if len({(decode_more(side.headers).access, object_encryption(side.sealing)) for side in sides}) > 1:
-        return "the sides differ in access or encryption"
+        return "the versions differ in access or encryption"
     return ""
 
 

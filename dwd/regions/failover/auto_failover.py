@@ -84,7 +84,7 @@ class AutoFailover:
             source=lost.number,
             target=own.number,
             by=f"region {own.name}",
-            reason=f"{len(matrix.observations(lost))} of {len(matrix.names)} regions did not hear it",
+            reason=f"unreachable from {len(matrix.observations(lost))} of {len(matrix.names)} regions",
             began_unix_ms=now,
             silent_ms=matrix.silent_ms(lost),
             risk=matrix.risk(lost, own),

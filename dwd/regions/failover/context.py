@@ -29,7 +29,7 @@ CHANGE_SECONDS = 20.0
 
 _RTO = histogram(
     "dwd.failover.rto",
-    "Recovery times of the failovers that this node finished, by manner",
+    "Recovery time of the failovers completed by this node, by type",
     labels=("manner",),
     needed_by=Audience.AUDITORS,
 )
@@ -79,7 +79,13 @@ class FailoverContext:
         charter = await self.change(lambda newest: transitions.measured(newest, name, now), without=without)
         record = transitions.require_wanted(charter, name)
         _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
-        _log.warning("clients were moved", failover=name, source=source.name, target=target.name, by=record.by)
+        _log.warning(
+            "client traffic switched to another region",
+            failover=name,
+            source=source.name,
+            target=target.name,
+            by=record.by,
+        )
         return record
 
     async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:

@@ -46,13 +46,13 @@ class Isolation:
         if silent_ms < LEASE_MS:
             return ""
         silence = format_duration(silent_ms / 1000)
-        return f"region {federation.own.name} has reached no majority of the regions for {silence}"
+        return f"region {federation.own.name} has been unable to reach a majority of regions for {silence}"
 
     def why_lapsed(self, federation: Federation) -> str:
         """Returns why no write may be acknowledged now, if none may."""
         refuses = when_cut_off(self._view, federation) is WhenCutOff.REFUSE_WRITES
         why = self.why_diverted(federation) if refuses else ""
-        return why and f"{why}, and takes no writes"
+        return why and f"{why}, so it rejects writes"
 
     def _own_report(self, federation: Federation) -> RegionReport | None:
         """Returns None before the first, and for one that a leader of release 1.1 or earlier has made."""

@@ -21,8 +21,8 @@ from dwd.regions.failover.messages import RegionStanding
 REGION, TO, REASON = "region", "to", "reason"
 REASON_CHARACTERS_MAX = 200
 STAYS_BEHIND = (
-    "these do not follow the clients: bucket notifications, API tokens, operators, compliance frameworks, settings, "
-    "backup policies"
+    "not transferred to the target region: bucket notifications, API tokens, operators, compliance "
+    "frameworks, settings, backup policies"
 )
 
 
@@ -68,7 +68,9 @@ def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional
         raise InvalidArgument("job.arguments", f"the job takes these arguments: {', '.join((REGION, *optional))}")
     reason = arguments.get(REASON, "")
     if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
-        raise InvalidArgument("job.arguments", f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters")
+        raise InvalidArgument(
+            "job.arguments", f"the reason must be one line of at most {REASON_CHARACTERS_MAX} characters"
+        )
     return charter.named(arguments[REGION])
 
 
@@ -76,10 +78,10 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
     """Returns the region that was named, else the best. Raises InvalidArgument, NotFound, SafetyRefused."""
     target = matrix.federation.charter.named(arguments[TO]) if TO in arguments else matrix.stand_in(source)
     if target == source:
-        raise InvalidArgument("job.arguments", f"region {source.name} cannot take its own place")
+        raise InvalidArgument("job.arguments", f"region {source.name} cannot fail over to itself")
     if target is None:
-        message = f"no active region that answers can take the clients of {source.name}"
-        hint = "see `dwctl region health`; `failover region --unplanned --to NAME --force` opens a closed one"
+        message = f"no active, reachable region can take over the clients of {source.name}"
+        hint = "see `dwctl region health`; to open a closed region, use `failover region --unplanned --to NAME --force`"
         raise SafetyRefused("failover.no_target", message, hint=hint)
     return target
 
@@ -100,7 +102,7 @@ def lacking(found: RegionStanding) -> str:
     arrears = found.arrears
     if not arrears.operations:
         return "some users, keys or buckets" if found.accounts_differ else "nothing"
-    parked = f", {arrears.parked} refused as dead letters" if arrears.parked else ""
+    parked = f", {arrears.parked} rejected as dead letters" if arrears.parked else ""
     return f"{changes(arrears.operations, arrears.bytes)}{parked}"
 
 
@@ -117,7 +119,7 @@ def await_catching_up(region: Region) -> str:
 def overridden(code: str, danger: str, advice: str, *, force: bool) -> str:
     """Returns the danger as a warning. Raises SafetyRefused without `force`."""
     if not force:
-        raise SafetyRefused(code, danger, hint=f"{advice}, or accept that with --force")
+        raise SafetyRefused(code, danger, hint=f"{advice}, or pass --force to accept the risk")
     return danger
 
 
@@ -132,5 +134,8 @@ async def lone_decision(parts: FailoverContext, lost: Region, *, force: bool) ->
                 raise
         else:
             return ()
-    danger = f"there is no majority without {lost.name}; if it lives and is told the same, the federation splits in two"
+    danger = (
+        f"there is no majority without {lost.name}; if it is still running and the same is forced there, the "
+        "federation splits in two"
+    )
     return (overridden("failover.no_majority", danger, f"wait for {lost.name}", force=force),)

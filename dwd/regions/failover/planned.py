@@ -28,9 +28,9 @@ NAMES = {
     FailoverKind.DRAIN: "region.drain",
 }
 _AFTERWARDS = {
-    FailoverKind.PLANNED: "the clients of {source} go to {target}, and {source} is open as a secondary",
-    FailoverKind.BACK: "{target} has its clients back, and {source} keeps its own",
-    FailoverKind.DRAIN: "the clients of {source} go to {target}, and {source} takes no writes",
+    FailoverKind.PLANNED: "clients of {source} are sent to {target}, and {source} stays open as a secondary",
+    FailoverKind.BACK: "clients of {target} return to it, and {source} keeps its own clients",
+    FailoverKind.DRAIN: "clients of {source} are sent to {target}, and {source} rejects writes",
 }
 
 
@@ -52,27 +52,32 @@ class PlannedKind:
             found = await self._standing(charter, record)
             behind = await self._why_behind(charter, record)
         except Unavailable as error:
-            hint = "both ends must answer; for a lost region: `dwctl failover region NAME --unplanned`"
+            hint = "both regions must be reachable; if one is lost, run `dwctl failover region NAME --unplanned`"
             raise SafetyRefused("failover.unreachable", error.message, hint=hint) from error
         if behind:
             raise SafetyRefused("failover.old_disks", behind, hint=job_spec.await_catching_up(target))
         _refuse_clashes(found)
         if found.arrears.parked:
-            message = f"{source.name} cannot deliver {job_spec.lacking(found)}"
-            raise SafetyRefused("failover.dead_letters", message, hint="deal with those first: `dwctl geo status`")
+            message = f"{source.name} cannot replicate {job_spec.lacking(found)}"
+            raise SafetyRefused(
+                "failover.dead_letters", message, hint="resolve the dead letters first; see `dwctl geo status`"
+            )
         warnings = [] if self._manner is FailoverKind.BACK else [*job_spec.unserved(charter, source, target)]
         if found.stranded:
-            danger = f"{target.name} does not hold these buckets of {source.name}: {', '.join(found.stranded)}"
+            danger = f"{target.name} does not store these buckets of {source.name}: {', '.join(found.stranded)}"
             warnings.append(job_spec.overridden("failover.only_region", danger, "replicate them there", force=force))
-        closed, seconds = "refuses" if self._manner is FailoverKind.DRAIN else "holds", CLOSED_MS_MAX // 1000
+        closed, seconds = "rejects" if self._manner is FailoverKind.DRAIN else "pauses", CLOSED_MS_MAX // 1000
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"{source.name} {closed} writes until {target.name} has them all; after {seconds} s the job gives up",
+                (
+                    f"{source.name} {closed} new writes until {target.name} has caught up; the job aborts after "
+                    f"{seconds} s"
+                ),
                 f"then {self._afterwards(charter, record)}",
                 job_spec.STAYS_BEHIND,
             ),
-            estimates=(f"to deliver now: {job_spec.lacking(found)}",),
+            estimates=(f"left to replicate: {job_spec.lacking(found)}",),
             warnings=tuple(warnings),
             details=order.encoded(),
         )
@@ -104,7 +109,7 @@ class PlannedKind:
             return source, job_spec.target_for(matrix, source, arguments)
         target = job_spec.region_in(charter, arguments, REASON)
         if not target.successor:
-            message = f"the clients of {target.name} were not sent elsewhere"
+            message = f"the clients of {target.name} have not been failed over"
             raise Conflict("failover.not_secondary", message, hint="see `dwctl failover history`")
         return charter.numbered(target.successor), target
 
@@ -119,7 +124,7 @@ class PlannedKind:
             if found.arrears.age_ms <= CLOSE_BEHIND_MS and not found.accounts_differ and not behind:
                 return
             mark = found.mark
-            await job.report(blocker=behind or f"to deliver: {job_spec.lacking(found)}")
+            await job.report(blocker=behind or f"replication of {job_spec.lacking(found)}")
             await job.wait(CATCH_UP_SECONDS)
 
     async def _deliver(self, job: RunningJob, name: str) -> None:
@@ -138,11 +143,11 @@ class PlannedKind:
             else:
                 if found.is_settled and not behind:
                     return
-                mark, blocker = found.mark, behind or f"to deliver: {job_spec.lacking(found)}"
+                mark, blocker = found.mark, behind or f"replication of {job_spec.lacking(found)}"
             await job.report(blocker=blocker)
             if self._parts.clock.unix_ms() - record.began_unix_ms > CLOSED_MS_MAX:
                 await self.cancelled(job)
-                message = f"lag did not reach zero in time, so writes are taken again ({blocker})"
+                message = f"lag did not reach zero in time, so writes have resumed (waiting for {blocker})"
                 raise Conflict("failover.too_slow", message, hint="see `dwctl geo status`, then try again")
             await job.wait(DELIVER_SECONDS)
 
@@ -165,6 +170,6 @@ def _refuse_clashes(found: RegionStanding) -> None:
     if found.clashing:
         raise SafetyRefused(
             "failover.bucket_names_clash",
-            f"two regions have each made a bucket of their own named {', '.join(found.clashing)}",
-            hint="run `dwctl region merge-bucket NAME` in the region whose owner and settings are to stay",
+            f"two regions have each created a different bucket named {', '.join(found.clashing)}",
+            hint="run `dwctl region merge-bucket NAME` in the region whose bucket owner and settings you want to keep",
         )

@@ -48,21 +48,21 @@ ANSWER_SECONDS = 3.0
 
 _HEALTH = gauge(
     "dwd.region.health",
-    "1 for the health and state of each region",
+    "1 for the current health and state of each region",
     "{region}",
     labels=("region", "health", "state"),
     needed_by=Audience.ON_CALL,
 )
 _PHI = gauge(
     "dwd.region.phi",
-    "Suspicion that a region is down; from 8 on it counts as not heard",
+    "Suspicion level that a region is down; 8 or more counts as unreachable",
     "{phi}",
     labels=("region",),
     needed_by=Audience.ON_CALL,
 )
 _PARTITION = gauge(
     "dwd.region.partition",
-    "1 for the kind of partition that this region sees",
+    "1 for the type of network partition that this region observes",
     "{partition}",
     labels=("kind",),
     needed_by=Audience.ON_CALL,
@@ -114,7 +114,12 @@ class RegionProber:
         seen = self._seen = await self._look(federation)
         before, self.latest = self.latest, Matrix(federation, seen)
         if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
-            _log.warning("the partition of regions changed", kind=kind.value, out_of_reach=self.latest.out_of_reach())
+            _log.warning(
+                "network partition between regions changed",
+                kind=kind.value,
+                description=kind.description,
+                out_of_reach=self.latest.out_of_reach(),
+            )
         is_due = self._lease_ms(federation) or abs(seen.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
         if is_due or seen.gist() != self._kept.gist():
             await self._meta.control(KeepOutlook(outlook=encode_value(seen)), deadline=self._soon())

@@ -31,7 +31,11 @@ class RegionRemoveKind:
         federation = await self._parts.paxos.federation(deadline=self._parts.soon())
         region = job_spec.region_in(federation.charter, arguments)
         if region == federation.own:
-            raise Conflict("failover.own_region", "a region does not remove itself", hint="ask one that stays")
+            raise Conflict(
+                "failover.own_region",
+                "a region cannot remove itself",
+                hint="run the command in a region that will remain",
+            )
         transitions.remove(federation.charter, region.number)
         dangers = await self._dangers(federation.charter, region, force=force)
         alone = await job_spec.lone_decision(self._parts, region, force=force)
@@ -55,7 +59,7 @@ class RegionRemoveKind:
 
         def amend(charter: FederationConfig) -> FederationConfig:
             if charter.revision != proven.revision:  # it may have been open meanwhile
-                raise Unavailable("failover.charter_changed", "the regions have changed meanwhile")
+                raise Unavailable("failover.charter_changed", "the regions have changed since the plan was created")
             return transitions.remove(charter, order.source)
 
         await self._parts.change(amend, without=order.without)
@@ -80,7 +84,7 @@ class RegionRemoveKind:
         if region.witness:
             return found
         if region.takes_writes:
-            note("failover.not_drained", f"{name} still takes writes", f"run `dwctl region drain {name}` first")
+            note("failover.not_drained", f"{name} still accepts writes", f"run `dwctl region drain {name}` first")
         heirs = job_spec.successors_of(charter, region)
         try:
             for heir in heirs:
@@ -89,13 +93,21 @@ class RegionRemoveKind:
                     note("failover.old_disks", danger, job_spec.await_catching_up(heir))
             standing = await self._parts.gate.standing(charter, region, *heirs)
         except Unavailable:
-            note("failover.unreachable", f"{name} cannot prove that it has sent everything", "bring all regions back")
+            note(
+                "failover.unreachable",
+                f"cannot verify that {name} has replicated all its changes",
+                "bring all regions back online",
+            )
             return found
         if standing.stranded:
-            danger = f"no other active region holds these buckets: {', '.join(standing.stranded)}"
-            note("failover.only_region", danger, "replicate them to one")
+            danger = f"no other active region stores these buckets: {', '.join(standing.stranded)}"
+            note("failover.only_region", danger, "replicate them to another active region")
         if not await self._settles(charter, region, standing):
-            note("failover.unsent", f"{name} has changes that others lack", "wait for them (`dwctl geo status` there)")
+            note(
+                "failover.unsent",
+                f"{name} has changes that are not replicated yet",
+                "wait for replication (run `dwctl geo status` in that region)",
+            )
         return found
 
     async def _settles(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
@@ -119,9 +131,11 @@ def _broken_strong_buckets(charter: FederationConfig, region: Region) -> list[st
 
 
 def _consequences(charter: FederationConfig, region: Region) -> tuple[str, ...]:
-    lines = [f"{region.name} leaves for good, and cannot join again"]
+    lines = [f"{region.name} is removed permanently and cannot rejoin"]
     if not region.witness:
-        lines.append("once it hears of that it serves no clients; it keeps its copies of objects and access keys")
+        lines.append(
+            "it stops serving clients once it learns of the removal; it keeps its copies of objects and access keys"
+        )
     if len(charter.members()) == transitions.AUTOMATIC_MEMBERS_MIN:
-        lines.append("two regions remain: once one is lost there is no majority, and no automatic failover")
+        lines.append("two regions remain: if one is lost, there is no majority and no automatic failover")
     return tuple(lines)

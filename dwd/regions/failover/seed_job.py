@@ -45,16 +45,21 @@ class SeedKind:
         federation = await self._federation()
         name = federation.own.name
         if not federation.own.seeding:
-            return JobPlan(steps=(SERVE,), lines=(f"{name} needs no seeding",))
+            return JobPlan(steps=(SERVE,), lines=(f"{name} does not need seeding",))
         found = await asyncio.gather(*(self._estimate(federation, one) for one in _sources(federation)))
         estimates = tuple(line for _, line in found)
         if arguments:
             danger = f"listings in {name} will miss the objects that have not arrived"
-            warning = job_spec.overridden("failover.not_seeded", danger, "wait for them", force=force)
+            warning = job_spec.overridden("failover.not_seeded", danger, "wait for seeding to finish", force=force)
             return JobPlan(steps=(SERVE,), estimates=estimates, warnings=(warning,))
         return JobPlan(
             steps=STEPS,
-            lines=(f"{name} gets what the other regions hold; /health/region fails there until their trees agree",),
+            lines=(
+                (
+                    f"{name} receives the data of the other regions; its /health/region fails until their Merkle "
+                    "trees match"
+                ),
+            ),
             estimates=estimates,
             total=max((size for size, _ in found), default=0),
             unit="bytes",
@@ -81,7 +86,7 @@ class SeedKind:
         try:
             found = await self._parts.gate.standing(federation.charter, source, federation.own, without_accounts=True)
         except DwError as error:
-            return 0, f"from {source.name}: not known yet, since {error.message}"
+            return 0, f"from {source.name}: not known yet ({error.message})"
         size, limit = found.arrears.bytes, found.bytes_per_second
         rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
         times = "".join(f", {format_duration(size / rate)} at {name}" for name, rate in rates.items() if size)
@@ -97,9 +102,9 @@ class SeedKind:
                 found = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
                 left = max(left, found.arrears.bytes)
                 if found.accounts_differ:
-                    blocker = f"{source.name} has yet to send {job_spec.lacking(found)}"
+                    blocker = f"{source.name} to send {job_spec.lacking(found)}"
             if not blocker and (bucket := self._bucket_reading_through((await self._federation()).own)):
-                blocker = f"bucket {bucket} still reads through to other regions"
+                blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
             total = max(total, left)
             await job.report(done=total - left, total=total, blocker="" if left else blocker)
@@ -117,7 +122,9 @@ class SeedKind:
                     await job.report(blocker=proof.flaw)
                     break
                 if proof.left:
-                    message = f"versions are refused or damaged ({proof.left}): `dwctl geo verify` names them"
+                    message = (
+                        f"versions were rejected or are corrupt ({proof.left}): run `dwctl geo verify` to list them"
+                    )
                     raise Unavailable("failover.dead_letters", message)
             else:
                 return

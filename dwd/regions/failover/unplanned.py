@@ -41,23 +41,26 @@ class FenceKind:
         transitions.fence(charter, order.record(FailoverKind.UNPLANNED), opening=order.forced)
         opened = []
         if order.forced:
-            danger = f"{target.name} is not ready, and is opened although it may lack changes of {source.name}"
-            opened.append(job_spec.overridden("failover.target_closed", danger, "name an open region", force=force))
+            danger = f"{target.name} is not ready, and would be opened although it may lack changes from {source.name}"
+            opened.append(job_spec.overridden("failover.target_closed", danger, "specify an open region", force=force))
         await self._parts.gate.standing(charter, target)
         alone = await job_spec.lone_decision(self._parts, source, force=force)
         silent_ms, unheld = matrix.silent_ms(source), held_only_by(self._parts.meta.view, source, but_not=[target])
         return JobPlan(
             steps=("fence and switch traffic",),
             lines=(
-                f"{source.name} is fenced, and its clients go to {target.name}",
+                f"{source.name} is fenced, and its clients are sent to {target.name}",
                 _while_cut_off(matrix, source),
-                f"when {source.name} returns it takes no writes until its unsent ones are merged and it has caught up",
+                (
+                    f"when {source.name} returns, it rejects writes until its unreplicated writes are merged and "
+                    "it has caught up"
+                ),
                 job_spec.STAYS_BEHIND,
             ),
             estimates=(
-                f"{source.name} was last heard {format_duration(silent_ms / 1000)} ago"
+                f"{source.name} last responded {format_duration(silent_ms / 1000)} ago"
                 if silent_ms
-                else f"{source.name} is not known to be down: a planned failover would put nothing at risk",
+                else f"{source.name} is not known to be down: a planned failover would not risk any data",
                 _at_risk(matrix.risk(source, target)),
             ),
             warnings=(*opened, *alone, *job_spec.unserved(charter, source, target, unheld)),
@@ -79,9 +82,9 @@ class FenceKind:
         matrix = await self._parts.matrix()
         source = matrix.federation.charter.numbered(record.source)
         if lease_ms := matrix.lease_ms(source):
-            await job.report(blocker=f"the lease of {source.name} runs out", flush=True)
+            await job.report(blocker=f"the lease of {source.name} to expire", flush=True)
             await self._parts.outlast_lease(source, lease_ms)
-        writes = "takes no writes, as it was set to" if lease_ms else "may take writes until it hears of that"
+        writes = "rejects writes, as configured" if lease_ms else "may accept writes until it learns of the failover"
         rto = format_duration((record.rto_ms or 0) / 1000)
         job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_at_risk(record.risk)}")
 
@@ -96,21 +99,25 @@ class FenceKind:
 def _while_cut_off(matrix: Matrix, source: Region) -> str:
     if len(matrix.names) < isolation.MEMBERS_MIN:
         return (
-            f"two regions cannot know whether {source.name} is lost or cut off: if it runs, it keeps taking writes and "
-            "its /health/region passes, so take it out of the load balancer yourself"
+            f"with only two regions, it is unknown whether {source.name} is down or cut off: if it is "
+            "running, it still accepts writes and its /health/region passes, so remove it from the load "
+            "balancer manually"
         )
     if lease_ms := matrix.lease_ms(source):
-        return f"if {source.name} still runs, it refuses writes after {lease_ms // 1000} s, and the job waits for that"
+        return (
+            f"if {source.name} is still running, it rejects writes after {lease_ms // 1000} s, and the job waits "
+            "for that"
+        )
     return (
-        f"if {source.name} still runs, it takes the writes that reach it; its /health/region fails after "
-        f"{isolation.LEASE_MS // 1000} s, unless {WHEN_CUT_OFF.name} is serve there"
+        f"if {source.name} is still running, it accepts the writes that reach it; its /health/region fails "
+        f"after {isolation.LEASE_MS // 1000} s, unless {WHEN_CUT_OFF.name} is set to serve there"
     )
 
 
 def _at_risk(risk: Risk | None) -> str:
     if risk is None:
-        return "at risk: not known yet, since it has not reported its lag"
+        return "at risk: not known yet, because the region has not reported its lag"
     amount, rpo = job_spec.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
     if risk.is_measured:
         return f"at risk: {amount}; RPO {rpo}"
-    return f"at risk: at least {amount}; RPO at least {rpo}, not known yet"
+    return f"at risk: at least {amount}; RPO at least {rpo} (exact figures not known yet)"

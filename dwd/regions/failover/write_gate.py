@@ -194,4 +194,4 @@ class WriteGate:
 
 
 def _bucket_names(buckets: list[str], asker: Region) -> tuple[str, ...]:
-    return ("(a witness is not told their names)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])
+    return ("(names are hidden from a witness)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

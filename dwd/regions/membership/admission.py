@@ -38,11 +38,11 @@ class RegionAdmission:
             own = region.number == federation.own.number
             if peer is not None and peer.kind is (PeerKind.JOIN if own else PeerKind.NODE):
                 return peer if own else replace(peer, kind=PeerKind.REGION, name=str(region.number), node_id=None)
-        raise Unauthenticated("federation.stranger", "only nodes of other regions are answered here")
+        raise Unauthenticated("federation.stranger", "this listener accepts only nodes of other regions")
 
     def check(self, peer: Peer, method: str) -> None:
         if (peer.kind is PeerKind.JOIN) != (method == APPLY):
-            raise PermissionDenied("federation.method", f"{peer} may not call {method}")
+            raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
     def region_of(self, peer: Peer, epoch: int, audience: Audience) -> Region:
         """Returns the region that asks under `epoch`. Raises PermissionDenied, Unavailable."""
@@ -51,7 +51,7 @@ class RegionAdmission:
     def _known(self) -> Federation:
         federation = self._federation()
         if federation is None:
-            raise Unavailable("federation.none", "the node that was called is in no federation yet")
+            raise Unavailable("federation.none", "the remote node is not part of a federation yet")
         return federation
 
 
@@ -61,13 +61,13 @@ def admitted(region: Region, epoch: int, audience: Audience) -> Region:
         raise PermissionDenied(
             "federation.removed",
             f"region {region.name} was removed from the federation",
-            hint="stop it, or let it go on alone with `dwctl region secede`",
+            hint="stop it, or run `dwctl region secede` to operate it as a standalone cluster",
         )
     if epoch < region.epoch and audience < Audience.STALE:
         raise Unavailable(
             "federation.fenced",
-            f"region {region.name} was failed over, and has not heard of it yet",
-            hint="it learns that within seconds; then see `dwctl region list`",
+            f"region {region.name} was failed over, and has not been notified yet",
+            hint="wait a few seconds, then run `dwctl region list`",
         )
     return region
 

@@ -56,8 +56,8 @@ class ConfigPaxos:
         if found is None:
             raise NotFound(
                 "federation.none",
-                "this cluster is no region of a federation",
-                hint="found one with `dwctl region init NAME`, or join one with `dwctl region join`",
+                "this cluster is not part of a federation",
+                hint="create one with `dwctl region init NAME`, or join one with `dwctl region join`",
             )
         return found
 
@@ -92,8 +92,10 @@ class ConfigPaxos:
                     return base
                 proposed = successor(base, proposed)
                 if federation.own.witness and not unfinished and regions_digest(proposed) != regions_digest(base):
-                    message = "a witness has no say over who belongs to the federation, or where the others are"
-                    raise PermissionDenied("federation.witness", message, hint="ask a region that stores objects")
+                    message = "a witness cannot change the federation's members or the endpoints of other regions"
+                    raise PermissionDenied(
+                        "federation.witness", message, hint="run the command in a region that stores objects"
+                    )
                 ballot = replace(ballot, proposal=unfinished or encode_charter(proposed))
                 votes = await self._poll(federation, voters, ballot, believed, deadline)
                 if _carried(votes, base, ballot):
@@ -116,15 +118,20 @@ class ConfigPaxos:
             return await self._keep(charter, encoded, replaces=0, deadline=deadline)
         while True:
             if known.charter.identity != charter.identity:
-                raise Conflict("federation.other", "this cluster is a region of another federation")
+                raise Conflict("federation.other", "this cluster belongs to another federation")
             if known.charter.revision >= charter.revision:
                 return known
             if teller is not None:
                 await self._require_vouched(teller, (encoded,), deadline=deadline)
             same = charter.numbered(known.own.number).cluster == known.own.cluster
             if charter.roster_revision < known.charter.roster_revision or not same:
-                message = f"revision {charter.revision} of the charter does not follow from the one of {known.own.name}"
-                raise Conflict("federation.forked", message, hint="compare `dwctl region list` of all regions")
+                message = (
+                    f"revision {charter.revision} of the federation configuration is not a valid successor of the "
+                    f"one in {known.own.name}"
+                )
+                raise Conflict(
+                    "federation.forked", message, hint="compare the output of `dwctl region list` in all regions"
+                )
             known = await self._keep(charter, encoded, replaces=known.charter.revision, deadline=deadline)
 
     async def secede(self, *, deadline: float) -> Federation:
@@ -149,7 +156,7 @@ class ConfigPaxos:
         cluster = self._meta.view.topology().cluster
         own = next((one for one in charter.regions if cluster is not None and one.cluster == cluster.cluster), None)
         if own is None:
-            raise NotFound("federation.not_named", "the charter does not name this cluster")
+            raise NotFound("federation.not_named", "the federation configuration does not include this cluster")
         command = LearnCharter(
             federation=charter.identity,
             own=own.number,
@@ -204,9 +211,11 @@ class ConfigPaxos:
             names = ", ".join(f"{name} ({code})" for name, code in sorted(silent.items()))
             raise Unavailable(
                 "federation.no_quorum",
-                f"{majority} of {len(voters)} regions must agree, and these do not answer: {names}",
-                hint="objects are served meanwhile; wait until they are back, or mend a wrong address by "
-                "`dwctl region set NAME --endpoint HOST:PORT` in the region that has it",
+                f"{majority} of {len(voters)} regions must agree, but these are unreachable: {names}",
+                hint=(
+                    "wait until they are back (objects are still served), or fix a wrong address with `dwctl "
+                    "region set NAME --endpoint HOST:PORT` in the region that has it"
+                ),
             )
         return votes
 

@@ -77,8 +77,8 @@ class Enrolment:
         if application.has_buckets and any(one.token == token and one.witness for one in charter.invitations):
             raise SafetyRefused(
                 "federation.witness_has_buckets",
-                "a witness stores nothing, and this cluster has buckets",
-                hint="invite it without --witness, or take an empty cluster",
+                "a witness stores no data, but this cluster has buckets",
+                hint="invite it without --witness, or use an empty cluster",
             )
         amend = partial(
             config_changes.admit,
@@ -97,7 +97,7 @@ class Enrolment:
         if self.meta.version(CONTROL_GROUP) < VERSION:
             raise Unavailable(
                 "meta.version_needed",
-                "some node of this cluster may not know regions yet",
+                "some nodes of this cluster may not support regions yet",
                 hint="try again once every node runs this release",
             )
         return authorities_in(topology)
@@ -106,6 +106,6 @@ class Enrolment:
 def _taken(known: Federation) -> Conflict:
     return Conflict(
         "federation.other",
-        f"this cluster is region {known.own.name} of a federation already",
-        hint="a cluster belongs to one federation, under one name, for its whole life",
+        f"this cluster is already region {known.own.name} of a federation",
+        hint="a cluster cannot change its federation or its region name",
     )

@@ -146,7 +146,7 @@ class AntiEntropy:
                 if found.bucket not in clashing or found.trouble.code not in _OF_ONE_BUCKET:
                     proof.flaw = found.trouble.message
             elif found.counts[Cause.MISSING] or 0 < stamp_ms(Stamp(found.oldest)) <= proof.since_unix_ms:
-                proof.flaw = f"bucket {found.bucket} differs from that of {other.name}"
+                proof.flaw = f"bucket {found.bucket} differs from its copy in {other.name}"
         proof.at, proof.holds = following or Bookmark(), following is None and not proof.flaw
         if following is None and proof.flaw:
             proof.pause_seconds = backoff.doubled(proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN, AGAIN_SECONDS)
@@ -181,7 +181,11 @@ class AntiEntropy:
             if region.state in _EXCHANGING and self.is_healing(region.number):
                 proof = self._healings[region.number]
                 if await self.prove(federation.own, region, proof):
-                    _log.info("a healing is closed by comparison", region=region.name, left_to_operators=proof.left)
+                    _log.info(
+                        "comparison confirmed that the regions are in sync again",
+                        region=region.name,
+                        left_to_operators=proof.left,
+                    )
                 elif proof.at != Bookmark():
                     progress = Progress.BUSY
         return progress

@@ -35,7 +35,7 @@ EXAMPLES_MAX = 25
 
 _MENDED = counter(
     "dwd.geo.mended",
-    "Versions that a comparison found missing and had sent again",
+    "Versions that a comparison found missing and queued for resending",
     "{change}",
     labels=("region",),
     needed_by=Audience.ON_CALL,
@@ -137,7 +137,7 @@ class Comparison:
         ends = [page.sightings[-1].slot if page.sightings else None for page in pages if page.more]
         reached = min(ends, key=place_of, default=None)
         if ends and place_of(reached) <= place_of(ask.after):
-            raise Corrupt("geo.malformed", f"region {region.name} sends pages that do not advance")
+            raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
         before, theirs, after = (
             {one.slot: one for one in page.sightings if not ends or place_of(one.slot) <= place_of(reached)}
             for page in pages

@@ -76,7 +76,7 @@ class CopiesAnswer:
     def paired(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         """Raises Corrupt unless the lengths are equal."""
         if len(asked) != len(self.held):
-            raise Corrupt("geo.malformed", "a region did not answer for each version")
+            raise Corrupt("geo.malformed", "a region did not return a result for every version")
         return zip(asked, self.held, strict=True)
 
 
@@ -105,7 +105,7 @@ class CopyCheck:
 
     async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
         if len(ask.slots) > STEP_ROWS:
-            raise InvalidArgument("geo.malformed", f"at most {STEP_ROWS} versions are asked about at once")
+            raise InvalidArgument("geo.malformed", f"a request can contain at most {STEP_ROWS} versions")
         await self._require_whole(asker, ask.bucket, ask.identity)
         view, found = self._meta.view, dict[Slot, Held]()
         if ask.leaving:
@@ -148,11 +148,13 @@ class CopyCheck:
             share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._soon())).get(bucket)
             follows = follows or share is None or any(feed.region == asker.number for feed in share.feeds)
         if follows:
-            raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+            raise Unavailable(
+                "geo.settings_behind", f"the regions do not yet agree on which of them store bucket {bucket}"
+            )
 
     async def _require_whole(self, asker: Region, name: str, identity: int) -> None:
         if asker.witness:
-            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+            raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if view.shared_bucket(name) != identity:
@@ -163,7 +165,7 @@ class CopyCheck:
             raise unknown_bucket(name)
         own, settings = federation.own, view.replication(name)
         if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
-            raise Conflict(NOT_WHOLE, f"region {own.name} does not hold all of bucket {name} yet")
+            raise Conflict(NOT_WHOLE, f"region {own.name} does not have a full copy of bucket {name} yet")
 
     def _soon(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -67,7 +67,7 @@ class DropCopiesKind:
         bucket, holders = arguments["bucket"], await self._holders(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await backlogs(self._meta, bucket=bucket, deadline=self._soon()):
-            raise _waiting(f"changes of bucket {bucket} are still on their way")
+            raise _waiting(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
             await self._ask(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
@@ -75,7 +75,9 @@ class DropCopiesKind:
         return JobPlan(
             steps=STEPS,
             lines=(line,),
-            warnings=("forced: a copy that no holder has is taken to be deleted, and goes too",) if force else (),
+            warnings=("forced: a copy that none of the bucket's regions has is assumed deleted, and is dropped too",)
+            if force
+            else (),
             total=await self.copies(bucket),
             unit="versions",
             details=FORCED if force else b"",
@@ -90,7 +92,7 @@ class DropCopiesKind:
         async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket), after):
             if losers := await self._compare(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
-                raise _waiting(f"{losers[0].slot.key!r} is in conflict with a write of another region")
+                raise _waiting(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
                 await self._drop(job, bucket, (Copy(slot=one.slot, changed=one.changed) for one in page))
             done += sum(not one.deleted for one in page)
@@ -100,7 +102,9 @@ class DropCopiesKind:
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
         if left := await self.copies(bucket):
-            raise Conflict("geo.copies_left", f"{left} copies of bucket {bucket} came while the others were dropped")
+            raise Conflict(
+                "geo.copies_left", f"{left} new copies in bucket {bucket} arrived while the others were being dropped"
+            )
         await self._unknown.remove(bucket)
         job.conclude(f"this region has no copies of bucket {bucket}")
 
@@ -115,10 +119,12 @@ class DropCopiesKind:
         await self._meta.refresh_view(deadline=self._soon())
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or not view.shared_bucket(bucket):
-            raise NotFound("objects.no_such_bucket", f"there is no shared bucket {bucket[:64]!r}")
+            raise NotFound("objects.no_such_bucket", f"shared bucket {bucket[:64]!r} not found")
         settings = view.replication(bucket)
         if settings.holds(federation.own):
-            raise Conflict("geo.still_held", f"region {federation.own.name} holds bucket {bucket}")
+            raise Conflict(
+                "geo.still_held", f"region {federation.own.name} is still configured to store bucket {bucket}"
+            )
         holders = list(filter(settings.holds_all, federation.peers()))
         if not holders or any(one.state is RegionState.FENCED for one in holders):
             raise _waiting(f"a region of bucket {bucket} is fenced or removed")
@@ -145,9 +151,12 @@ class DropCopiesKind:
                 await self._unknown.put(bucket, UnknownCopies())
                 raise Conflict(
                     "geo.copy_unknown",
-                    f"no holder of bucket {bucket} has {one.slot.key!r}, or remembers deleting it",
-                    hint="if a holder ran on old disks, add this region to the bucket again and run `dwctl geo sync`; "
-                    f"if such objects were deleted, run `dwctl geo drop-copies {bucket} --force`",
+                    f"no region of bucket {bucket} has {one.slot.key!r} or a record of its deletion",
+                    hint=(
+                        "if one of its regions ran on outdated disks, add this region to the bucket again and run "
+                        f"`dwctl geo sync`; if the objects were deleted, run `dwctl geo drop-copies {bucket} "
+                        "--force`"
+                    ),
                 )
             for holder, held in zip(holders, helds, strict=True):
                 if _displaces(held, one):
@@ -221,4 +230,4 @@ def _displaces(held: Held, one: Sighting) -> bool:
 
 
 def _waiting(why: str) -> Unavailable:
-    return Unavailable("geo.copies_needed", f"the copies stay for now: {why}", hint="see `dwctl geo status`")
+    return Unavailable("geo.copies_needed", f"cannot drop the copies yet: {why}", hint="see `dwctl geo status`")

@@ -21,6 +21,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.merge import maybe_deleted
 from dwd.meta.core.shard.replication.queries import FindEntries
 from dwd.meta.core.shard.replication.rows import Debt, Slot
+from dwd.meta.core.stored_texts import reworded_error
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.messages import OFFERED_MAX, Acknowledgement, Offer, Offered, failed
 from dwd.regions.replication.object_replicator import ObjectReplicator
@@ -34,8 +35,8 @@ _EMPTIED = "geo.bucket_was_deleted"
 OUTLIVED_BUCKET = failed(
     Conflict(
         _EMPTIED,
-        "the region had this version before the bucket was deleted, so it was probably deleted too",
-        hint="delete it where it is left, or force it in if it is to exist",
+        "the region had this version before the bucket was deleted, so the version was probably deleted too",
+        hint="delete the remaining copy, or force its replication to keep it",
     )
 )
 """The sender's own refusal. The receiver cannot tell: its tombstones went with the bucket."""
@@ -88,7 +89,7 @@ class HorizonCheck:
     async def _answer(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
         view, bucket = self._meta.view, request.bucket
         if len(request.doubts) > OFFERED_MAX:
-            raise InvalidArgument("geo.malformed", f"at most {OFFERED_MAX} versions are asked about at once")
+            raise InvalidArgument("geo.malformed", f"a request can contain at most {OFFERED_MAX} versions")
         require_holders(view, bucket, asking)
         by_group: defaultdict[GroupId, list[Doubt]] = defaultdict(list)
         for doubt in request.doubts if view.shared_bucket(bucket) == request.identity else ():
@@ -144,7 +145,7 @@ async def _objections(
             for doubt in request.doubts:
                 found.setdefault(doubt.slot, failed(_unconfirmed(region, error)))
         else:
-            found.update(dict.fromkeys(answer.slots, failed(maybe_deleted())))
+            found.update(dict.fromkeys(answer.slots, failed(reworded_error(maybe_deleted()))))
 
     asked = [one for one in holders if one.state is not RegionState.FENCED]
     await for_each_concurrent(asked, ask, at_once=len(asked))
@@ -154,6 +155,9 @@ async def _objections(
 def _unconfirmed(region: Region, error: DwError) -> Unavailable:
     return Unavailable(
         "geo.age_unconfirmed",
-        f"the version is a week old, and region {region.name} cannot be asked whether it was deleted ({error.code})",
-        hint="bring that region back, fail it over, or remove it",
+        (
+            f"the version is a week old, and checking with region {region.name} whether it was deleted failed "
+            f"({error.code})"
+        ),
+        hint="bring that region back online, fail it over, or remove it",
     )

@@ -30,30 +30,36 @@ SCAN_SECONDS = 20.0
 _GAUGES: dict[Gauge, Callable[[Lag], float]] = {
     gauge(
         "dwd.geo.lag.age",
-        "Age of the oldest change that a region lacks",
+        "Age of the oldest change not yet replicated to a region",
         "s",
         labels=("region",),
         needed_by=Audience.ON_CALL,
     ): lambda lag: lag.seconds,
     gauge(
         "dwd.geo.lag.operations",
-        "Changes that a region lacks",
+        "Changes not yet replicated to a region",
         "{change}",
         labels=("region",),
         needed_by=Audience.ON_CALL,
     ): lambda lag: lag.operations,
     gauge(
-        "dwd.geo.lag.size", "Bytes of objects that a region lacks", "By", labels=("region",), needed_by=Audience.ON_CALL
+        "dwd.geo.lag.size",
+        "Object bytes not yet replicated to a region",
+        "By",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
     ): lambda lag: lag.bytes,
     gauge(
         "dwd.geo.lag.dead_letters",
-        "Changes that a region has refused",
+        "Changes that a region has rejected",
         "{change}",
         labels=("region",),
         needed_by=Audience.ON_CALL,
     ): lambda lag: lag.parked,
 }
-_STALENESS = gauge("dwd.geo.lag.staleness", "Time since this node last knew the lag", "s", needed_by=Audience.ON_CALL)
+_STALENESS = gauge(
+    "dwd.geo.lag.staleness", "Time since this node last measured the lag", "s", needed_by=Audience.ON_CALL
+)
 
 
 @frozen

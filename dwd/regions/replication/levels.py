@@ -26,7 +26,7 @@ PAUSE_SECONDS_MAX = 1.0
 
 _GUARDED = counter(
     "dwd.geo.rpo.guarded",
-    "Writes that the RPO guard slowed or refused, by outcome",
+    "Writes that the RPO guard throttled or rejected, by outcome",
     "{request}",
     labels=("outcome",),
     needed_by=Audience.ON_CALL,
@@ -69,8 +69,8 @@ class Levels:
             _GUARDED.add(outcome="refused")
             raise Busy(
                 "geo.rpo_exceeded",
-                f"bucket {row.name} promises an RPO of {settings.rpo_seconds} s, and {reason}",
-                hint=f"try again later, or give the promise up: dwctl geo bucket {row.name} --rpo-guard slow",
+                f"bucket {row.name} has an RPO of {settings.rpo_seconds} s, but {reason}",
+                hint=f"try again later, or throttle writes instead: `dwctl geo bucket {row.name} --rpo-guard slow`",
             )
         if pause := pause_seconds(seconds, settings.rpo_seconds):
             _GUARDED.add(outcome="slowed")
@@ -86,7 +86,7 @@ class Levels:
                 return seconds, f"region {federation.charter.numbered(worst.region).name} is {seconds:.0f} s behind"
         return unseen, "its lag is not known yet" if math.isinf(
             unseen
-        ) else f"its lag was last known {unseen:.0f} s ago"
+        ) else f"its lag was last measured {unseen:.0f} s ago"
 
     async def _key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
         bucket_asked_for(self._meta.view, asking, request.query.bucket, request.query.identity)

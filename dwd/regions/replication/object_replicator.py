@@ -49,19 +49,17 @@ OFFERS_AT_ONCE = 4
 SENT_UNCOUNTED = "geo.sent_uncounted"
 """The control group stores under this key the failover whose RPO count a sender has stopped waiting for."""
 
-_SENT = counter(
-    "dwd.geo.sent", "Bytes of objects that were sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS
-)
+_SENT = counter("dwd.geo.sent", "Object bytes sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS)
 _SECONDS = histogram(
     "dwd.geo.send.duration",
-    "Time until a region has acknowledged a batch of changes, or a piece of an object",
+    "Time for a region to acknowledge a batch of changes or a chunk of an object",
     "s",
     labels=("region",),
     needed_by=Audience.ON_CALL,
 )
 _ERRORS = counter(
     "dwd.geo.send.errors",
-    "Batches and pieces that a region has not acknowledged",
+    "Batches and chunks that a region did not acknowledge",
     "{error}",
     labels=("region", "code"),
     needed_by=Audience.ON_CALL,
@@ -168,7 +166,7 @@ class ObjectReplicator:
         with self._asking():
             answers = (await self.links.ask(self.region, offer, deadline=self._transfer_deadline())).acknowledgements
         if len(answers) != len(versions):
-            raise Corrupt("geo.malformed", f"region {self.region.name} did not answer for each version")
+            raise Corrupt("geo.malformed", f"region {self.region.name} did not return a result for every version")
         _SENT.add(sent, region=self.region.name)
         return answers
 
@@ -176,7 +174,7 @@ class ObjectReplicator:
     def _asking(self) -> Iterator[None]:
         """Wraps each request. A turn that began before the region knew of its fence must not deliver after it."""
         if awaited_count(self.context.meta.view) is not None:
-            raise Unavailable("geo.counting", "this region was fenced, and first counts what it had not sent")
+            raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
         began = self.context.clock.monotonic()
         try:
             yield

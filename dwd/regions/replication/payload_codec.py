@@ -110,7 +110,7 @@ async def store_piece(context: Context, target: Target, piece: Piece, *, deadlin
     policy = policy_for(context, target.row, target.storage_class)
     owner = Owner(bucket=target.row.name, key=target.key)
     if not 0 < piece.length <= PACKED_BLOCK_BYTES_MAX:
-        raise InvalidArgument("geo.malformed", f"a block has 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
+        raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
     async with context.budgets.writing.holding(piece.length, deadline=deadline, line=__name__):
         data = await _beside(context, partial(_verified, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
         stored = await context.blocks.write(data, policy=policy, owner=owner, deadline=deadline)
@@ -121,7 +121,7 @@ def opened(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buf
     """Returns the bytes of the object that a block holds. Raises Corrupt, InvalidArgument."""
     data, plain = _verified(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
     if not 0 < plain <= PACKED_BLOCK_BYTES_MAX:
-        raise InvalidArgument("geo.malformed", f"a block has 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
+        raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
     packed = unsealer.block(packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt)
     return data if packed is None else packed.unpack(data, 0, plain, None)
 
@@ -158,7 +158,7 @@ def _compressed(piece: Piece) -> Piece:
 
 def _verified(piece: Piece, bytes_max: int) -> Buffer:
     if not 0 <= piece.length <= bytes_max:
-        raise InvalidArgument("geo.malformed", f"a piece has more than {bytes_max} bytes")
+        raise InvalidArgument("geo.malformed", f"a chunk exceeds {bytes_max} bytes")
     data: Buffer = piece.data
     if piece.wire_packing:
         packed = PackedBlock(
@@ -166,7 +166,7 @@ def _verified(piece: Piece, bytes_max: int) -> Buffer:
         )
         data = packed.unpack(data, 0, piece.length, None)
     if (len(data), crc32c(data)) != (piece.length, piece.crc32c):
-        raise Corrupt("geo.piece_damaged", "bytes from another region do not have their checksum")
+        raise Corrupt("geo.piece_damaged", "checksum mismatch in data from another region")
     return data
 
 

@@ -43,7 +43,7 @@ AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.05, 1.0
 HEAD_START_SECONDS = 2.0
 """The regions that answered first are sent to alone for so long: the others get the bytes by the feed."""
 VERSIONS_AT_ONCE = 8
-_SILENT = "no answer in time"
+_SILENT = "timed out"
 
 
 @frozen
@@ -103,13 +103,13 @@ class Quorum:
         if not self._peers_needed:
             return
         if not written and (await self._here(version)).floor < self._floor:
-            raise Unavailable("objects.changed_meanwhile", "the newest version was deleted while it was looked up")
+            raise Unavailable("objects.changed_meanwhile", "the newest version was deleted during the lookup")
         missing = await self._with_majority(partial(self._spread_to, version))
         if missing and written:
             raise OutcomeUnknown(
                 "geo.quorum_incomplete",
-                f"the write is held by {self._told(missing)}. It stays, and travels on when it can",
-                hint="send it again to be sure of a majority",
+                f"the write reached {self._told(missing)}; it is kept and will be replicated when possible",
+                hint="retry the write to make sure that it reaches a majority",
                 regions=self._reached(missing),
             )
         if missing:
@@ -206,8 +206,8 @@ class Quorum:
     def _no_quorum(self, missing: dict[str, str]) -> Unavailable:
         return Unavailable(
             "geo.no_quorum",
-            f"the request changed nothing: it reached {self._told(missing)}",
-            hint="try again, or do without other regions by the header `x-dwd-consistency: local`",
+            f"nothing was changed: the request reached {self._told(missing)}",
+            hint="try again, or set the header `x-dwd-consistency: local` to use only this region",
             regions=self._reached(missing),
         )
 
@@ -217,7 +217,7 @@ class Quorum:
     def _told(self, missing: dict[str, str]) -> str:
         reasons = "; ".join(f"{name}: {why}" for name, why in missing.items())
         needed = f"{self._peers_needed + 1} of {len(self._peers) + 1} regions"
-        return f"{self._reached(missing)} only, and a quorum is {needed} ({reasons})"
+        return f"only {self._reached(missing)}, but a quorum is {needed} ({reasons})"
 
 
 async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:

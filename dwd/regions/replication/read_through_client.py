@@ -57,7 +57,7 @@ ROOM_BYTES = 16 * BLOCK_BYTES
 
 _BORROWED = counter(
     "dwd.geo.borrowed",
-    "Reads that another region has served, by region",
+    "Reads served by another region (read-through), by region",
     "{request}",
     labels=("region",),
     needed_by=Audience.PLANNERS,
@@ -84,7 +84,7 @@ class RemoteVersion:
         keys, key = self.context.keys, self.version.slot.key
         lent = await self.links.ask(self.lender, self.version, deadline=self.deadline)
         if lent.content is None:
-            raise Corrupt("geo.malformed", f"region {self.lender.name} has lent a version without content")
+            raise Corrupt("geo.malformed", f"region {self.lender.name} returned a version without content")
         _BORROWED.add(region=self.lender.name)
         inline = None if lent.inline is None else payload_codec.own_inline(keys, self.row, key, lent.inline)
         return payload_codec.own_content(keys, self.row, key, lent.content), inline
@@ -109,7 +109,7 @@ class RemoteVersion:
         opening = partial(payload_codec.opened, lent.piece, unsealer, within=lent.within, salt=lent.salt)
         data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, opening)
         if not 0 <= position - lent.offset < len(data):
-            raise Corrupt("geo.malformed", f"region {self.lender.name} has lent another block than was asked for")
+            raise Corrupt("geo.malformed", f"region {self.lender.name} returned the wrong block")
         return memoryview(data)[position - lent.offset :]
 
 
@@ -146,7 +146,10 @@ class ReadThroughClient:
         if unsure and surely and (silent := [one.name for one in lenders if one not in states]):
             raise Unavailable(
                 "geo.not_here_yet",
-                f"region {own.name} lacks objects, and cannot ask {', '.join(silent)} whether this one exists",
+                (
+                    f"region {own.name} does not have all objects, and cannot reach {', '.join(silent)} to check "
+                    "whether this one exists"
+                ),
                 hint="try again, or send the request to that region",
             )
         await self._take_deletions(own, states, query, deadline)
@@ -221,8 +224,8 @@ class ReadThroughClient:
             query = replace(query, floor=pages[-1].next_floor)
         raise Unavailable(
             "geo.not_here_yet",
-            "the key has too many versions to be read through",
-            hint="send the request to a region that has it",
+            "the key has too many versions for read-through",
+            hint="send the request to a region that stores the object",
         )
 
 
@@ -252,8 +255,11 @@ def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], setti
         if region not in {own, *held} and max(held.values()) < state.horizon and settings.knows_all(region):
             raise Conflict(
                 "geo.maybe_deleted",
-                f"region {region.name} may have deleted the object, which is left in {min(one.name for one in held)}",
-                hint="run `dwctl geo sync` and `dwctl geo dead-letters list` where it is left",
+                (
+                    f"region {region.name} may have deleted the object, but it still exists in "
+                    f"{min(one.name for one in held)}"
+                ),
+                hint="run `dwctl geo sync` and `dwctl geo dead-letters list` in the region that still has it",
             )
 
 

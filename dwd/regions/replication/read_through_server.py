@@ -90,7 +90,7 @@ class ReadThroughServer:
         found = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
         if found.parcel is None or found.parcel.entry.register.dot != ask.dot:
             raise Unavailable(
-                "objects.changed_meanwhile", "the object was replaced while it was read", hint="read it again"
+                "objects.changed_meanwhile", "the object was replaced while it was being read", hint="retry the read"
             )
         return found.parcel
 

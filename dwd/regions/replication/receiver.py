@@ -50,13 +50,13 @@ _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_n
 
 _MERGED = counter(
     "dwd.geo.merged",
-    "Changes of other regions that were merged, by region",
+    "Changes merged from other regions, by region",
     "{change}",
     labels=("region",),
     needed_by=Audience.PLANNERS,
 )
 _CONFLICTS = counter(
-    "dwd.geo.conflicts", "Writes that lost against one that had not seen them", "{conflict}", needed_by=Audience.OWNERS
+    "dwd.geo.conflicts", "Writes that lost a conflict with a concurrent write", "{conflict}", needed_by=Audience.OWNERS
 )
 
 
@@ -76,7 +76,7 @@ class Receiver:
     async def offer(self, sender: Region, offer: Offer) -> OfferAnswer:
         """Raises Unavailable where the bucket is not here, or its shards do not answer; InvalidArgument."""
         if len(offer.versions) > OFFERED_MAX:
-            raise InvalidArgument("geo.malformed", f"an offer has at most {OFFERED_MAX} versions")
+            raise InvalidArgument("geo.malformed", f"an offer can contain at most {OFFERED_MAX} versions")
         row = self._bucket(sender, offer.bucket, offer.identity)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
         if row is None:
@@ -140,7 +140,7 @@ class Receiver:
 
     def _bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
         if sender.witness:
-            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+            raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         view = self._meta.view
         if (job := drop_job(view, name)) is not None and job.step:  # what it acknowledges might be dropped
             raise Unavailable("geo.dropping", f"the region is dropping its earlier copies of bucket {name}")
@@ -247,6 +247,6 @@ def unknown_bucket(bucket: str) -> Unavailable:
     """Returns the error for a bucket that this region does not know by the identity that was named."""
     return Unavailable(
         "geo.bucket_unknown",
-        f"the region does not have bucket {bucket} yet, or has another one of that name",
-        hint="`dwctl region accounts` says why",
+        f"the region does not have bucket {bucket} yet, or has a different bucket with that name",
+        hint="run `dwctl region accounts` for details",
     )

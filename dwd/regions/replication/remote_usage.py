@@ -99,9 +99,11 @@ class RemoteUsage:
 
     async def _answer(self, asking: Region, ask: AskCensus) -> CensusAnswer:
         if asking.witness:
-            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+            raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         if not len(ask.buckets) == len(ask.identities) <= BUCKETS_MAX:
-            raise InvalidArgument("geo.malformed", f"up to {BUCKETS_MAX} buckets are counted, each with its identity")
+            raise InvalidArgument(
+                "geo.malformed", f"a request can contain at most {BUCKETS_MAX} buckets, each with its identity"
+            )
         named = zip(ask.buckets, ask.identities, strict=True)
         names = {name for name, identity in named if identity and self._meta.view.shared_bucket(name) == identity}
         return CensusAnswer(buckets=tuple((await self._count(names, self._clock.monotonic() + LOCAL_SECONDS)).values()))

@@ -105,4 +105,4 @@ def _includes(register: Register, dot: Stamp) -> bool:
 
 
 def _missing(kind: type[DwError]) -> DwError:
-    return kind("geo.replacement_missing", "the region keeps the conflict record until it has its replacement")
+    return kind("geo.replacement_missing", "the region keeps the conflict record until its replacement has arrived")

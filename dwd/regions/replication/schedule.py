@@ -43,7 +43,7 @@ def parse_schedule(text: str) -> tuple[Rule, ...]:
     """Raises InvalidArgument."""
     rules = [" ".join(rule.split()) for rule in text.split(";") if rule.strip()]
     if len(rules) > RULES_MAX:
-        raise _malformed(f"a schedule has at most {RULES_MAX} rules")
+        raise _malformed(f"a schedule can have at most {RULES_MAX} rules")
     return tuple(map(_rule, rules))
 
 
@@ -59,14 +59,16 @@ def rate_at(rules: tuple[Rule, ...], unix_ms: int) -> int:
 def _rule(text: str) -> Rule:
     match = _RULE.fullmatch(text.lower())
     if match is None:
-        raise _malformed(f"not a rule: {text[:60]!r}")
+        raise _malformed(f"invalid rule: {text[:60]!r}")
     days, begins, ends, size = match.groups()
     if text.endswith("b/s"):
-        raise _malformed("rates are in bytes with a capital B, or in bits like 400Mbit/s")
+        raise _malformed("rates must be in bytes with a capital B, or in bits, such as 400Mbit/s")
     rate = 0 if size is None else parse_rate(text[-len(size) :].removesuffix("/S"))
     if size is not None and not RATE_MIN <= rate <= RATE_MAX:
         raise InvalidArgument(
-            "geo.rate", "a limit is between 100KB/s and 1TB/s", hint="`dwctl region pause` stops sending altogether"
+            "geo.rate",
+            "the limit must be between 100KB/s and 1TB/s",
+            hint="run `dwctl region pause` to stop sending completely",
         )
     first, last = _minute(begins or "0:00"), _minute(ends or "24:00")
     minutes = (last - first) % _DAY_MINUTES or _DAY_MINUTES
@@ -93,7 +95,7 @@ def _minute(text: str) -> int:
 
 
 def _malformed(message: str) -> InvalidArgument:
-    return InvalidArgument("geo.schedule", message, hint="write it like 'Mon-Fri 08:00-18:00 50MB/s', or like 200MB/s")
+    return InvalidArgument("geo.schedule", message, hint="use a format like 'Mon-Fri 08:00-18:00 50MB/s' or 200MB/s")
 
 
 class _Schedule(Kind[str]):
@@ -112,6 +114,9 @@ BANDWIDTH = Setting(
     kind=_Schedule(),
     default="unlimited",
     per=Level.REGION,
-    affects="All nodes together send no more than this to one other region, at once. Times are in UTC.",
+    affects=(
+        "Bandwidth limit for replication to each other region, shared by all nodes. Changes apply immediately. "
+        "Times are in UTC."
+    ),
     portable=False,
 )

@@ -167,7 +167,9 @@ class Sender:
                         for group in self._meta.holders(row.name):
                             wanted.setdefault(group, {})[row.name] = shard_config.wanted_share(view, federation, row)
                     except VersionRefused as error:
-                        _log.warning("a bucket stays shared as it was", bucket=row.name, error=str(error))
+                        _log.warning(
+                            "bucket keeps its previous replication settings", bucket=row.name, error=str(error)
+                        )
                     await asyncio.sleep(0)
         except DwError:
             self._wanted_stale = True
@@ -244,7 +246,9 @@ class Sender:
             pause = backoff.exponential(turns.failures, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             turns.not_before, turns.failures, turns.error = self._clock.monotonic() + pause, turns.failures + 1, error
             if turns.failures == QUIET_FAILURES:
-                _log.warning("changes wait", region=replicator.region.name, bucket=route.bucket, error=str(error))
+                _log.warning(
+                    "replication is delayed", region=replicator.region.name, bucket=route.bucket, error=str(error)
+                )
         else:
             turns.not_before, turns.failures, turns.error = began + LOOK_SECONDS, 0, None
             if turns.not_before <= self._clock.monotonic():

@@ -50,7 +50,7 @@ def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]
 def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
     """Raises Unavailable geo.settings_behind unless these regions hold the bucket. A witness holds none."""
     if not all(map(view.replication(bucket).holds, regions)):
-        raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+        raise Unavailable("geo.settings_behind", f"the regions do not yet agree on which of them store bucket {bucket}")
 
 
 def drop_job(view: ControlView, bucket: str) -> JobRow | None:

@@ -23,7 +23,7 @@ LOOK_SECONDS = 0.25
 """How soon those who wait notice another limit."""
 
 _WAITED = counter(
-    "dwd.geo.throttled", "Time that sending waited for a limit of bandwidth", "s", needed_by=Audience.PLANNERS
+    "dwd.geo.throttled", "Time that replication waited for the bandwidth limit", "s", needed_by=Audience.PLANNERS
 )
 
 

@@ -155,7 +155,7 @@ class Trees:
 
     def _check(self, bucket: str, identity: int, *, fits: bool) -> None:
         if not fits:
-            raise InvalidArgument("geo.malformed", "a comparison asks for too much at once")
+            raise InvalidArgument("geo.malformed", "the comparison request is too large")
         if not identity or self._meta.view.shared_bucket(bucket) != identity:
             raise unknown_bucket(bucket)
 

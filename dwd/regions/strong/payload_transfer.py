@@ -50,8 +50,11 @@ class PayloadTransfer:
         if len(done) < needed:
             raise Unavailable(
                 "geo.no_quorum",
-                f"bucket {pact.bucket} is strong, and no second region took the bytes ({why})",
-                hint="see `dwctl region health`; if the other holder is lost, `dwctl failover region --help`",
+                f"bucket {pact.bucket} is strong, and no second region stored the data ({why})",
+                hint=(
+                    "see `dwctl region health`; if the bucket's other region is lost, see `dwctl failover region "
+                    "--help`"
+                ),
             )
 
     async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
@@ -67,7 +70,7 @@ class PayloadTransfer:
                 if await enact():
                     return
             lacking.append(region)
-            raise Unavailable("geo.bytes_away", "it lacks them too")
+            raise Unavailable("geo.bytes_away", "it does not have the data either")
 
         async def enact() -> bool:
             return (await self._meta.keyed(chosen, deadline=deadline)).existed
@@ -79,8 +82,10 @@ class PayloadTransfer:
         if not done and not await enact():
             raise Unavailable(
                 "geo.bytes_away",
-                f"the newest bytes of {chosen.key!r} have not come to this region ({why})",
-                hint="try again, or in the region that took the write; the key can still be replaced or deleted",
+                f"the latest data of {chosen.key!r} has not reached this region ({why})",
+                hint=(
+                    "try again, or use the region that accepted the write; the key can still be overwritten or deleted"
+                ),
                 lost=len(lacking) == len(others) < len(pact.holders) - 1,
             )
 

@@ -32,7 +32,7 @@ TELLING_MAX = 256
 
 _ROUNDS = counter(
     "dwd.geo.strong.rounds",
-    "Ballots about keys of strong buckets, by outcome",
+    "Voting rounds on keys of strong buckets, by outcome",
     "{ballot}",
     labels=("outcome",),
     needed_by=Audience.DEVELOPERS,
@@ -137,7 +137,7 @@ class Proposer:
 
 def contended() -> Busy:
     """Returns the error for a request that others overtook too often."""
-    return Busy("geo.key_contended", "the key changes faster than the regions can vote on it", hint="try again")
+    return Busy("geo.key_contended", "the key is changing faster than the regions can vote on it", hint="try again")
 
 
 def _chosen(vote: CastVote, decree: Decree) -> EnactDecree:

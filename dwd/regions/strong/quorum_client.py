@@ -21,7 +21,10 @@ from dwd.regions.strong.core import bucket_config
 from dwd.runtime.concurrency import first_error
 
 ASK_SECONDS = 8.0
-UNFOUNDED = "the disks of the region are older than the pact, and its objects differ from those of the other holders"
+UNFOUNDED = (
+    "the region's disks predate the bucket's strong consistency, and its objects differ from those in the "
+    "bucket's other regions"
+)
 
 
 class QuorumClient:
@@ -44,7 +47,7 @@ class QuorumClient:
         """Returns the federation as this node knows it. Raises Unavailable."""
         federation = self._view.federation()
         if federation is None:
-            raise Unavailable("federation.none", "this node is in no federation yet")
+            raise Unavailable("federation.none", "this node is not part of a federation yet")
         return federation
 
     def soon(self) -> float:
@@ -110,9 +113,14 @@ class QuorumClient:
         if len(answers) < max(needed, 1):
             raise Unavailable(
                 "geo.no_quorum",
-                f"bucket {pact.bucket} is strong and needs {needed} of {len(pact.voters)} regions,"
-                f" but only {len(answers)} answered ({why})",
-                hint="use a region of the majority; the header `x-dwd-consistency: local` reads what may be old",
+                (
+                    f"bucket {pact.bucket} is strong and needs {needed} of {len(pact.voters)} regions, but only "
+                    f"{len(answers)} responded ({why})"
+                ),
+                hint=(
+                    "use a region in the majority, or set the header `x-dwd-consistency: local` to read possibly "
+                    "stale data"
+                ),
             )
         return answers
 
@@ -130,7 +138,7 @@ class QuorumClient:
         With a head start, each region has so long before the next is tried too, unless it fails sooner.
         """
         answers: list[A] = []
-        missing = {region.name: "no answer in time" for region in regions}
+        missing = {region.name: "timed out" for region in regions}
         tasks: list[asyncio.Task[None]] = []
 
         async def reach(region: Region) -> None:
@@ -157,4 +165,4 @@ class QuorumClient:
                             tasks.append(group.create_task(reach(region)))
         except BaseExceptionGroup as failures:
             raise first_error(failures) from failures
-        return answers, "; ".join(f"{name}: {why}" for name, why in missing.items()) or "the others were removed"
+        return answers, "; ".join(f"{name}: {why}" for name, why in missing.items()) or "the other regions were removed"

@@ -90,7 +90,7 @@ class StrongReader:
                 if error.code != "geo.bytes_away":
                     raise
                 if error.fields["lost"] and pact.state is PactState.CLOSING:
-                    _log.error("a write is lost with the regions that were removed", bucket=pact.bucket, key=one.key)
+                    _log.error("a write was lost with the removed regions", bucket=pact.bucket, key=one.key)
                 else:
                     shown.remove(one)
 

@@ -114,7 +114,10 @@ class Switch:
         without = tuple(region.number for region in voters if region.name in relearn_without)
         if len(without) < len(set(relearn_without)) or (without and federation.own.number not in pact.holders):
             names = ", ".join(region.name for region in voters)
-            raise InvalidArgument("geo.invalid_region", f"name a voter ({names}), in a region that holds the bucket")
+            raise InvalidArgument(
+                "geo.invalid_region",
+                f"specify a voter ({names}), and run the command in a region that stores the bucket",
+            )
         if federation.own.number not in pact.voters:
             return ""
         request = AskMemory(bucket=pact.bucket, era=pact.era, without=without)
@@ -137,8 +140,8 @@ class Switch:
         if why := await self._ask_all(charter, pact, 0, deadline):
             raise Unavailable(
                 "geo.no_quorum",
-                f"turning `strong` on or off needs every region, and not all answer ({why})",
-                hint="wait for it, or take one that is lost for good away with `dwctl region remove`",
+                f"turning `strong` on or off requires every region, but some are unreachable ({why})",
+                hint="wait for them, or remove a permanently lost region with `dwctl region remove`",
             )
 
     async def _ask_all(self, charter: FederationConfig, pact: Pact, era: int, deadline: float) -> str:
@@ -175,16 +178,16 @@ class Switch:
         if row is None or view.shared_bucket(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
         if what := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
-            return f"its settings of the bucket ask for {what}"
+            return f"its bucket settings require {what}"
         wanted = shard_config.wanted_share(view, federation, row)
         for group in self._meta.holders(pact.bucket):
             share = (await shard_config.shares_of(self._meta, group, bucket=row.name, deadline=deadline)).get(row.name)
             if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):
-                return "it is still preparing the bucket for other regions"
+                return "it is still preparing the bucket for replication"
         behind = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
         owed = sum(one.operations for one in behind if one.region in pact.holders)
         if owed:
-            return f"it has {owed} changes to send, see `dwctl geo lag` there"
+            return f"it has {owed} changes to replicate; run `dwctl geo lag` there"
         return await self._unequal(pact) if federation.own.number in pact.holders else ""
 
     async def _unequal(self, pact: Pact) -> str:
@@ -197,7 +200,7 @@ class Switch:
             )
             await comparison.run(0, pause_at=clock.monotonic() + COMPARE_SECONDS)
             if found.here != found.there:
-                return f"its objects differ from those of {other.name}, see `dwctl geo consistency`"
+                return f"its objects differ from those in {other.name}; see `dwctl geo consistency`"
         await self._quorums.mark(pact, PactMark.FOUNDED)
         return ""
 

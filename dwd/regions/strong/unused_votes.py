@@ -21,7 +21,7 @@ from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnused
 from dwd.meta.records import Records
 from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 
-_REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
+_REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or increase {DELETED_KEYS_MAX.name}"
 
 
 @frozen
@@ -98,8 +98,8 @@ class UnusedVotes:
         return next((one.value.rows for one in known if one.name == _name(pact)), 0)
 
     def _described(self, pact: Pact) -> str:
-        limit = f", and takes no new keys from {self._limit(pact)} on" if self._limit(pact) else ""
-        return f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys{limit}"
+        limit = f", and rejects new keys at {self._limit(pact)}" if self._limit(pact) else ""
+        return f"the strong bucket {pact.bucket} tracks {self._rows(pact)} deleted keys{limit}"
 
     def _limit(self, pact: Pact) -> int:
         """Returns 0 for a bucket to which neither the setting nor a quota applies."""

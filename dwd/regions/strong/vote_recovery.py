@@ -74,7 +74,7 @@ class VoteRecovery:
                 raise Unavailable(
                     "geo.relearning",
                     f"{obstacle}; see `dwctl geo bucket {pact.bucket}`",
-                    hint="bring every voter back, or name one that is lost with --relearn-without",
+                    hint="bring every voter back online, or specify a lost one with --relearn-without",
                 )
             await asyncio.sleep(AGAIN_SECONDS)
 
@@ -88,7 +88,7 @@ class VoteRecovery:
             recall.sure = True
             return ""
         trouble = f" ({recall.trouble})" if recall.trouble else ""
-        return f"the region has started anew, and must relearn its votes from all other voters{trouble}"
+        return f"the region has restarted and must relearn its votes from all other voters{trouble}"
 
     def excuse(self, pact: Pact, regions: tuple[RegionId, ...]) -> None:
         """Lets this process relearn without those of the regions that fail to answer."""
@@ -151,8 +151,8 @@ class VoteRecovery:
                 raise
             except DwError as error:
                 if region.number not in recall.excused:
-                    raise Unavailable("geo.relearning", f"it waits for {region.name}: {error.message}") from error
-                _log.warning("votes are relearned without a voter", bucket=pact.bucket, region=region.name)
+                    raise Unavailable("geo.relearning", f"waiting for {region.name}: {error.message}") from error
+                _log.warning("relearning votes without one voter", bucket=pact.bucket, region=region.name)
                 recall.done.add(region.number)
 
         await for_each_concurrent(left, take, at_once=len(left))

@@ -103,7 +103,7 @@ class Voter:
         if pact is None:
             raise changing(bucket)
         if asking.number not in (pact.voters if witnesses else pact.holders):
-            raise PermissionDenied("federation.witness", "only regions that hold a bucket have a say over its objects")
+            raise PermissionDenied("federation.witness", "only regions that store a bucket can change its objects")
         if len(encode_value(request)) > COMMAND_BYTES_MAX // 2:
             raise InvalidArgument("geo.malformed", "the request is too large for a voter")
         return pact

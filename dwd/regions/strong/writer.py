@@ -96,7 +96,7 @@ class StrongWriter:
                 _require_done(Fate.NOT_AS_SEEN)
             return deletion, footing.shown.dot
         if not isinstance(change, DeleteVersion):
-            raise not_offered(change.bucket, "editing the tags or the access list of an object; write it anew")
+            raise not_offered(change.bucket, "editing an object's tags or ACL; upload the object again instead")
         if change.version != NULL_VERSION:
             raise not_offered(change.bucket, "versioning")
         return deletion, NO_DOT
@@ -113,7 +113,9 @@ class StrongWriter:
         except DwError as error:
             if resumable or moved.is_set():
                 message = f"the write may or may not take effect: {error.message}"
-                raise OutcomeUnknown("geo.quorum_incomplete", message, hint="send it again, or read the key") from error
+                raise OutcomeUnknown(
+                    "geo.quorum_incomplete", message, hint="retry the write, or read the key to check"
+                ) from error
             await self._drop(row, key, motion.draft, deadline)
             raise
         _require_done(fate)

@@ -69,7 +69,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     before = _Before(facts, node.node, dead=dead)
     refusals = [*quorum.refusals(facts, changes), *before.lowered(survivals), *broken_goals(facts, after, changes)]
     if facts.held_blocks and after is None:
-        refusals.append("no other device takes data")
+        refusals.append("no other device accepts data")
     return Departure(
         lines=tuple(_lines(facts, node, changes, before, survivals, dead=dead, successor=successor)),
         estimates=tuple(_estimates(facts, arrivals, dead=dead)),
@@ -143,22 +143,22 @@ class _Before:
             ):
                 if then < min(now, found.profile.parity):
                     yield (
-                        f"{name}: losses of {level} survived would fall from {now} to {then}"
-                        f" (promised: {found.profile.parity})"
+                        f"{name}: the number of {level} that can be lost would drop from {now} to {then} "
+                        f"(promised: {found.profile.parity})"
                     )
                     break
             if self._dead and self.lost_nodes > before.nodes:
-                yield f"{name}: there may be blocks that nobody can read without what is to be given up"
+                yield f"{name}: some blocks may become unreadable without this node's devices"
             if before.zones > 0 and found.after.zones == 0:
-                yield f"{name}: the loss of a zone is survived now, and would not be any more"
+                yield f"{name}: would no longer survive the loss of a zone"
 
 
 def _space_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]:
     for arrival in arrivals:
         if not arrival.fits and arrival.free is not None:
             yield (
-                f"device {hex_id(arrival.device)} of {facts.name_of(arrival.node)} has room for"
-                f" {format_bytes(arrival.free)} and would take {format_bytes(arrival.takes)}"
+                f"device {hex_id(arrival.device)} of {facts.name_of(arrival.node)} has "
+                f"{format_bytes(arrival.free)} free but would receive {format_bytes(arrival.takes)}"
             )
 
 
@@ -166,8 +166,8 @@ def _blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
     names = quorum.pinned(facts, node.node)
     if names:
         yield (
-            f"operators pinned {node.name} as a member of {', '.join(names[:LISTED_MAX])}:"
-            " `dwctl raft member auto GROUP` leaves its members to the cluster"
+            f"{node.name} is pinned as a member of {', '.join(names[:LISTED_MAX])}: run `dwctl raft member "
+            "auto GROUP` to unpin the members"
         )
     others = [row for row in facts.topology.nodes if row.node != node.node and row.standing is NodeStanding.ACTIVE]
     if not others:
@@ -185,26 +185,26 @@ def _warnings(
 ) -> Iterator[str]:
     if node.liveness is Liveness.DOWN and not dead:
         yield (
-            f"{node.name} is down: it cannot hand anything over, what it holds is rebuilt from other nodes; if it is"
-            f" gone for good, `dwctl node remove {node.name}` or `dwctl node replace {node.name} NEW` does it in one go"
+            f"{node.name} is down, so its data will be rebuilt from other nodes; if it is permanently lost, "
+            f"run `dwctl node remove {node.name}` or `dwctl node replace {node.name} NEW` instead"
         )
     for other in before.others_down:
-        yield f"devices of {facts.name_of(other)} are down: what lies there does not count as survived"
+        yield f"devices of {facts.name_of(other)} are down: their data does not count toward redundancy"
     for other in before.failed_over:
-        yield f"{facts.name_of(other)} is failed over: what lies there does not count as survived"
+        yield f"{facts.name_of(other)} is failed over: its data does not count toward redundancy"
     for found in survivals:
         if found.during is not None and found.at_worst is not None:
             yield from risk.stuck(found.profile.name, found.during, found.at_worst)
     if successor is not None and successor.domain != node.domain:
         yield (
-            f"{successor.name} is in {_place(successor)}, {node.name} in {_place(node)}:"
-            " data spreads over other domains than before"
+            f"{successor.name} is in {_place(successor)}, {node.name} in {_place(node)}: data will be spread "
+            "over different failure domains"
         )
     unknown = sum(
         1 for view in facts.devices if view.placed and view.node != node.node and view.device not in facts.spaces
     )
     if unknown:
-        yield f"{unknown} devices did not say how much room they have"
+        yield f"{unknown} devices did not report their free space"
 
 
 def _place(row: NodeRow) -> str:
@@ -242,36 +242,36 @@ def _lines(
     successor: NodeRow | None,
 ) -> Iterator[str]:
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
-    verb = "is given up" if dead else "is emptied"
+    verb = "will be marked as lost" if dead else "will be drained"
     groups = counted(len(changes), "group", commas=True)
     yield f"{node.name} ({_place(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
     if successor is not None:
-        yield f"{successor.name} ({_place(successor)}) takes its place"
+        yield f"{successor.name} ({_place(successor)}) replaces it"
     voting = [change for change in changes if change.votes]
     for change in voting[:LISTED_MAX]:
         heirs = ", ".join(facts.name_of(heir) for heir in change.takes_over)
-        told = f"{heirs} takes over the vote" if heirs else "nobody takes over the vote"
+        told = f"{heirs} becomes a voter" if heirs else "no replacement voter"
         yield f"{change.name}: {told}; {quorum.voters(change.voters_after)} after, {change.voters_before} now"
     if len(voting) > LISTED_MAX:
-        yield f"and {len(voting) - LISTED_MAX} more groups likewise"
+        yield f"and {len(voting) - LISTED_MAX} more groups"
     for found in survivals:
         if found.before is not None:
             now = max(0, found.before.nodes - before.lost_nodes - len(before.failed_over))
             meanwhile = min(now, found.after.nodes)
             yield (
-                f"{found.profile.name}: losses of nodes survived: {now} now,"
-                f" {meanwhile} while data moves, {found.after.nodes} after"
+                f"{found.profile.name}: node failures tolerated: {now} now, {meanwhile} while data moves, "
+                f"{found.after.nodes} after"
             )
 
 
 def _estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:
-    verb = "are rebuilt from others" if dead else "move away"
+    verb = "will be rebuilt from other nodes" if dead else "will be moved"
     yield f"{format_bytes(facts.held_bytes)} in fragments of {counted(facts.held_blocks, 'block', commas=True)} {verb}"
     besides = sum(arrival.takes for arrival in arrivals) - facts.held_bytes
     if besides > 0:
-        yield f"{format_bytes(besides)} more move between the devices that stay, as the new layout wants"
+        yield f"another {format_bytes(besides)} will move between the remaining devices to match the new layout"
     for arrival in sorted(arrivals, key=lambda a: (-a.takes, a.device))[:LISTED_MAX]:
         left = "" if arrival.free is None else f", {format_bytes(max(0, arrival.free - arrival.takes))} free after"
-        yield f"{facts.name_of(arrival.node)} {hex_id(arrival.device)}: takes {format_bytes(arrival.takes)}{left}"
+        yield f"{facts.name_of(arrival.node)} {hex_id(arrival.device)}: receives {format_bytes(arrival.takes)}{left}"
     if len(arrivals) > LISTED_MAX:
-        yield f"and {len(arrivals) - LISTED_MAX} more devices take the rest"
+        yield f"and {len(arrivals) - LISTED_MAX} more devices receive the rest"

@@ -28,7 +28,7 @@ def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupCh
     for policy, bucket in facts.goals.items():
         goal = policy.goal
         if after is not None and (scheme := _unsafe_scheme(policy, facts.topology, facts.layout, after)):
-            yield f"{_promise(bucket, goal)} its blocks of {scheme} would not"
+            yield f"{_promise(bucket, goal)} its {scheme} blocks would not"
         stopped = (one.name for one in changes if goal is not Goal.DEVICE and _stops(one.voting_after, rows, goal))
         if name := next(stopped, ""):
             yield f"{_promise(bucket, goal)} the quorum of {name} would not"
@@ -40,7 +40,7 @@ def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layou
         if policy.goal is Goal.NONE or _unsafe_scheme(policy, topology, None, before):
             continue
         if scheme := _unsafe_scheme(policy, topology, before, after):
-            yield f"{_promise(bucket, policy.goal)} its blocks of {scheme} would not"
+            yield f"{_promise(bucket, policy.goal)} its {scheme} blocks would not"
 
 
 def _unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, after: Layout) -> str:
@@ -54,7 +54,7 @@ def _unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, af
 
 
 def _promise(bucket: str, goal: Goal) -> str:
-    return f"bucket {bucket} is to survive the loss of a {goal}, and"
+    return f"bucket {bucket} must survive the loss of a {goal}, but"
 
 
 def _stops(voters: Collection[NodeId], rows: Mapping[NodeId, NodeRow], level: Goal) -> bool:

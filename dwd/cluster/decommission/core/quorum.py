@@ -83,7 +83,7 @@ def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
             if not going or left >= min(now, LOSSES_DEFAULT):
                 continue
             outcome = "have no quorum" if left < 0 else f"survive the loss of {voters(left)} instead of {now}"
-            text = f"would {outcome} without what is failed over ({first_few(sorted(map(facts.name_of, going)))})"
+            text = f"would {outcome} without the failed-over nodes ({first_few(sorted(map(facts.name_of, going)))})"
         elif change.survived_after < 0:
             text = "would be left without a quorum of working voters"
         else:
@@ -94,7 +94,7 @@ def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
         told.setdefault(text, []).append(change.name)
     leaderless = [group.name for group in facts.groups if not group.leader]
     found = [f"{listed(names)} {text}" for text, names in told.items()]
-    return (*found, *([f"without a leader now: {listed(leaderless)}"] if leaderless else []))
+    return (*found, *([f"groups without a leader: {listed(leaderless)}"] if leaderless else []))
 
 
 def pinned(facts: Facts, node: NodeId) -> tuple[str, ...]:
@@ -104,7 +104,7 @@ def pinned(facts: Facts, node: NodeId) -> tuple[str, ...]:
 
 
 def voters(count: int) -> str:
-    return "no voter" if not count else f"{count} voter" if count == 1 else f"{count} voters"
+    return "no voters" if not count else f"{count} voter" if count == 1 else f"{count} voters"
 
 
 NAMED_MAX = 4

@@ -59,10 +59,12 @@ def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Ma
             f"metadata: every group keeps its quorum, with {counted(cost.votes_spare or 0, 'vote')} to spare",
             "data: every stored block stays readable",
             *dict.fromkeys(f"writes: {text}" for text, possible in writes if possible),
-            f"clients: {len(outlook.nodes)} of {counted(serving, 'node')} go on serving",
+            f"clients: {len(outlook.nodes)} of {counted(serving, 'node')} continue serving",
         ),
         estimates=tuple(_estimates(cost, serving, len(outlook.nodes), sum(room.values()))),
-        warnings=("one more loss may stop the cluster until it is back",) if cost.votes_spare == 0 else (),
+        warnings=("one more failure may stop the cluster until the failover is reverted",)
+        if cost.votes_spare == 0
+        else (),
         refusals=(*(text for text, possible in writes if not possible), *picture.stock.doubts()),
         blockers=tuple(_blockers(outlook, cost, going)),
     )
@@ -76,15 +78,15 @@ def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> I
     if cost.stopped:
         before = set(absences(picture.topology, AbsenceKind.FAILOVER)).difference(going)
         names = first_few(sorted(node_name(picture.topology, node) for node in before))
-        yield f"{_groups(cost.stopped)} would have no quorum" + (f" (failed over already: {names})" if before else "")
+        yield f"{_groups(cost.stopped)} would have no quorum" + (f" (already failed over: {names})" if before else "")
     takers = eligible_nodes(picture.topology).difference(going)
     led = (one for one in picture.groups if one.leader in going and one.group not in cost.stopped)
     if heirless := [one.group for one in led if not successors(one, takers)]:
         yield f"no other voter could lead {_groups(heirless)}"
     if changing := [one.group for one in picture.groups if one.configuration.is_joint]:
-        yield f"the voters of {_groups(changing)} are being changed just now"
+        yield f"a voter change is in progress in {_groups(changing)}"
     if cost.unreadable:
-        yield f"blocks of {', '.join(cost.unreadable)} could not be read: it holds the last copies that they need"
+        yield f"{', '.join(cost.unreadable)} blocks would be unreadable: it stores the last copies that they need"
 
 
 def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains) -> Iterator[tuple[str, bool]]:
@@ -98,7 +100,7 @@ def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: 
         whole = next((way for way in ways if not shortfall(way, domains) and profile_keeps(goal, way, domains)), None)
         if whole is not None:
             yield (
-                f"{wanted.scheme} is written {'as it is' if whole is wanted else f'as {whole.scheme} meanwhile'}",
+                f"{wanted.scheme} is written {'normally' if whole is wanted else f'temporarily as {whole.scheme}'}",
                 True,
             )
         elif (
@@ -106,16 +108,19 @@ def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: 
             and all(keeps(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
             and domains.nodes > 1
         ):
-            yield f"{wanted.scheme} is written in fewer copies meanwhile", True
+            yield f"{wanted.scheme} is temporarily written with fewer copies", True
         else:
-            yield f"bucket {bucket} could not be written on what has room: {domains}", False
+            yield f"bucket {bucket} would be unwritable; free space is left only on: {domains}", False
 
 
 def _estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:
     if cost.fragments_spare is not None:
-        yield f"the worst block has {counted(cost.fragments_spare, 'fragment')} to spare"
+        yield f"the least redundant block has {counted(cost.fragments_spare, 'fragment')} to spare"
     if left:
-        yield f"each node that stays gets {serving / left:.2f} times its clients; they have {format_bytes(room)} free"
+        yield (
+            f"each remaining node gets {serving / left:.2f} times its current clients; {format_bytes(room)} is "
+            "free in total"
+        )
 
 
 def _groups(groups: Collection[GroupId]) -> str:

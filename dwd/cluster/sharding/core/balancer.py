@@ -137,9 +137,11 @@ class ShardBalancer:
             return Decision(
                 shard=left.group,
                 action=Action.MERGE,
-                seen=f"with shard {right.group} at most {seen.rules.pressure(left, right)}; "
-                f"{watches[0].cold} windows cold",
-                considered=("their seasons expect no load within a day",),
+                seen=(
+                    f"combined with shard {right.group}, at most {seen.rules.pressure(left, right)}; cold for "
+                    f"{watches[0].cold} windows"
+                ),
+                considered=("the seasonal forecast predicts low load for the next day",),
                 arguments={"shard": str(left.group)},
                 aim=f"merge with shard {right.group}",
                 keys=left.objects + right.objects,
@@ -163,7 +165,7 @@ class ShardBalancer:
             shard=move.shard.group,
             action=Action.MOVE,
             seen=f"{source} has {_carried(move.source)}; {target} has {_carried(move.target)}",
-            considered=("this replica evens out their load best, and the shard stays as well spread over zones",),
+            considered=("moving this replica balances their load best and keeps the shard's zone spread",),
             arguments={"shard": str(move.shard.group), "from": source, "to": target},
             aim=f"move from {source} to {target}",
             keys=move.shard.objects // len(move.shard.voters),
@@ -177,13 +179,13 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
     if wish.held:
         return wish
     if wish.action is Action.SPLIT and len(seen.shards) >= SHARDS_A_NODE_MAX * len(seen.topology.nodes):
-        return wish.noting(f"there are {SHARDS_A_NODE_MAX} shards for each node; add nodes", Hold.TOO_MANY)
+        return wish.noting(f"the limit of {SHARDS_A_NODE_MAX} shards per node is reached; add nodes", Hold.TOO_MANY)
     if in_the_way := _job_in_the_way(wish, seen):
         return wish.noting(in_the_way, Hold.OTHER_JOB)
     if wish.keeps_gap and (left := ledger.gap_left_seconds(seen.now_ms, rules.gap_seconds)):
         return wish.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
     budget = daily_budget(sum(shard.objects for shard in seen.shards), rules.budget_share)
-    spending = f"it moves about {wish.keys:,} keys; {ledger.spent(seen.now_ms):,} of {budget:,} a day are spent"
+    spending = f"moves about {wish.keys:,} keys; {ledger.spent(seen.now_ms):,} of the daily budget of {budget:,} used"
     if not ledger.allows(wish.keys, budget, seen.now_ms):
         return wish.noting(spending, Hold.BUDGET)
     return wish.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
@@ -192,9 +194,9 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
 def _job_in_the_way(wish: Decision, seen: Situation) -> str:
     """Returns why the proposed action must wait for a job, or an empty string."""
     if seen.job:
-        return f"job {seen.job} is under way"
+        return f"job {seen.job} is in progress"
     if seen.backup and wish.action is Action.SPLIT:
-        return f"it would set the backup of job {seen.backup} back"
+        return f"a split would delay backup job {seen.backup}"
     return ""
 
 

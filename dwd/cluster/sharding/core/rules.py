@@ -14,78 +14,81 @@ from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.meta.core.control.queries import Topology
 
 TRICKLE_SHARE = 0.01
-_SCALED = "The mode says at which multiple of it a shard is split: see `dwctl shard mode explain`."
+_SCALED = "The mode sets the multiple of this value at which a shard is split: see `dwctl shard mode explain`."
 
 MODE = Setting(
     name="shards.mode",
     kind=OneOf({mode.value: mode for mode in Mode}),
     default=Mode.INTELLIGENT,
-    affects="It decides whether and how readily the cluster splits, merges and moves shards by itself. "
-    "The intelligent mode picks one of the others by the number of nodes.",
+    affects=(
+        "Controls whether and how aggressively shards are split, merged and moved automatically. The intelligent "
+        "mode selects one of the other modes based on the number of nodes."
+    ),
 )
 PAUSED = Setting(
     name="shards.paused",
     kind=SWITCH,
     default=False,
-    affects="While it is on, the cluster decides nothing about shards. Measuring and jobs under way go on.",
+    affects="Pauses automatic shard decisions. Load measurement and running jobs continue.",
 )
 DRY_RUN = Setting(
     name="shards.dry_run",
     kind=SWITCH,
     default=False,
-    affects="While it is on, decisions about shards go into `dwctl shard history`, and no job is started.",
+    affects="Records shard decisions in `dwctl shard history` without starting any job.",
 )
 WINDOW = Setting(
     name="shards.window",
     kind=Duration(least=1, most=600),
     default=60,
-    affects="The load of shards is averaged, and decided on, in windows of this length. Shorten it only for trials.",
+    affects="Length of the window over which shard load is averaged and evaluated. Shorten it only for testing.",
 )
 OPERATIONS = Setting(
     name="shards.split_operations",
-    kind=Whole(least=1, most=10**7, unit="operations a second"),
+    kind=Whole(least=1, most=10**7, unit="operations per second"),
     default=1_000,
-    affects=f"It is the threshold for the reads and writes of one shard. {_SCALED}",
+    affects=f"Threshold for the reads and writes of one shard. {_SCALED}",
 )
 LOG_BYTES = Setting(
     name="shards.split_log_bytes",
     kind=Size(least=KIB, most=64 * GIB, per_second=True),
     default=8 * MIB,
-    affects=f"It is the threshold for the bytes that pass through the log of one shard in a second. {_SCALED}",
+    affects=f"Threshold for the bytes per second written to the log of one shard. {_SCALED}",
 )
 PROCESSOR = Setting(
     name="shards.split_processor",
     kind=Real(least=0.01, most=64, unit="cores"),
     default=0.25,
-    affects=f"It is the threshold for the processor time of the reads and writes of one shard. {_SCALED}",
+    affects=f"Threshold for the CPU time used by the reads and writes of one shard. {_SCALED}",
 )
 OBJECTS = Setting(
     name="shards.split_objects",
     kind=Whole(least=10, most=10**10, unit="objects"),
     default=5_000_000,
-    affects=f"It is the threshold for the objects in one shard. {_SCALED}",
+    affects=f"Threshold for the number of objects in one shard. {_SCALED}",
 )
 BYTES = Setting(
     name="shards.split_bytes",
     kind=Size(least=MIB, most=KIB**5),
     default=16 * KIB * GIB,
-    affects=f"It is the threshold for the bytes of the objects in one shard, whose leader repairs them. {_SCALED}",
+    affects=f"Threshold for the total size of the objects in one shard, which its leader must repair. {_SCALED}",
 )
 MINIMUM_GAP = Setting(
     name="shards.minimum_gap",
     kind=Duration(least=1, most=7 * DAY_SECONDS),
     default=3_600,
     tiers={Tier.ENTERPRISE: 1_800, Tier.HIGH_STAKES: 300, Tier.HYPERSCALE: 60},
-    affects="So much time passes between two changes of shards that the cluster makes by itself. "
-    "Moves that fill a new node do not wait for it.",
+    affects="Minimum time between two automatic shard changes. It does not apply to moves that fill a new node.",
 )
 DAILY_BUDGET = Setting(
     name="shards.daily_budget",
     kind=Whole(least=1, most=100, unit="percent"),
     default=10,
     tiers={Tier.HYPERSCALE: 5},
-    affects="The cluster moves at most this share of all keys by itself in 24 hours. It may always move a million "
-    "keys, and always make one change.",
+    affects=(
+        "Maximum share of all keys that is moved automatically in 24 hours. One million keys, and at least one "
+        "change, are always allowed."
+    ),
 )
 THRESHOLDS = (OPERATIONS, LOG_BYTES, PROCESSOR, OBJECTS, BYTES)
 SETTINGS: tuple[AnySetting, ...] = (MODE, PAUSED, DRY_RUN, WINDOW, *THRESHOLDS, MINIMUM_GAP, DAILY_BUDGET)

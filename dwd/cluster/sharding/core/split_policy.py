@@ -35,7 +35,7 @@ def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, crite
     median = load_median(keys, shard.start, shard.end, trickle=rules.trickle)
     if watch.busy >= criteria.hot_windows:
         pressure = rules.load_pressure(shard)
-        wish = _by_load(replace(wish, seen=f"{pressure}; {watch.busy} windows above it"), median, pressure.share)
+        wish = _by_load(replace(wish, seen=f"{pressure}; busy for {watch.busy} windows"), median, pressure.share)
     elif watch.foreseen >= criteria.hot_windows:
         wish = _by_forecast(wish, watch, median, rules)
     if watch.large >= criteria.hot_windows and (wish.held or not wish.seen):
@@ -47,14 +47,14 @@ def describe(median: Median) -> str:
     """Describes how the load is distributed over the keys, and what that means for a split."""
     match median.spread:
         case Spread.IDLE:
-            return "too few requests name keys to find a load median"
+            return "too few requests for specific keys to find a load median"
         case Spread.SHARED:
             return f"the load median is {key_text(median.key)}, with {median.left_share:.0%} of the load before it"
         case Spread.SINGLE_KEY:
             key, share = key_text(median.hottest), median.hottest_share
-            return f"the single key {key} has {share:.0%} of the load, and no split divides a key"
+            return f"the single key {key} has {share:.0%} of the load, and a key cannot be split"
         case Spread.MOVING:
-            return "the load moves along the keys, so a split would leave all of it on one side"
+            return "the load moves through the key range, so a split would leave all of it on one side"
 
 
 def _by_load(wish: Decision, median: Median, share: float) -> Decision:
@@ -75,8 +75,8 @@ def _by_forecast(wish: Decision, watch: Watch, median: Median, rules: Rules) -> 
     seen = f"{forecaster.load:,.0f} operations/s; the forecast reaches the limit of {limit:,.0f} in {when}"
     wish, error = replace(wish, seen=seen), forecaster.error
     if error is None:
-        return wish.noting(f"fewer than {CHECKS_MIN} forecasts were checked yet", Hold.FORECAST_ERROR)
-    remark = f"past forecasts were {error:.0%} off; up to {ERROR_MAX:.0%} is trusted"
+        return wish.noting(f"fewer than {CHECKS_MIN} forecasts have been validated so far", Hold.FORECAST_ERROR)
+    remark = f"past forecasts were off by {error:.0%}; the limit is {ERROR_MAX:.0%}"
     if not forecaster.trusted:
         return wish.noting(remark, Hold.FORECAST_ERROR)
     if median.spread is Spread.IDLE:

@@ -25,16 +25,20 @@ AUTOPILOT: Setting[bool] = Setting(
     name="autopilot.enabled",
     kind=SWITCH,
     default=False,
-    affects="Nodes that stay down for autopilot.grace are removed for good, one at a time. None is removed where that "
-    "would break a survival goal or what a profile promises.",
-    danger=lambda values: "A node that autopilot removes never comes back as itself." if values[AUTOPILOT] else "",
+    affects=(
+        "Permanently removes nodes that stay down for autopilot.grace, one at a time. A node is not removed if "
+        "that would violate a survival goal or a profile's redundancy."
+    ),
+    danger=lambda values: "A node that autopilot removes can rejoin only as a new node." if values[AUTOPILOT] else "",
     portable=False,
 )
 GRACE = Setting(
     name="autopilot.grace",
     kind=Duration(least=10, most=90 * DAY_SECONDS),
     default=DAY_SECONDS,
-    affects="Autopilot removes a node that has been down this long. The time begins anew when its maintenance ends.",
+    affects=(
+        "How long a node must be down before autopilot removes it. The timer restarts when the node's maintenance ends."
+    ),
 )
 
 
@@ -58,11 +62,11 @@ def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[
         if not AUTOPILOT.of(topology):
             waits_for = "autopilot is off"
         elif row.node in failovers:
-            waits_for = "it is failed over, and expected back"
+            waits_for = "it is failed over and expected to return"
         elif now_ms < spared_ms:
             waits_for = f"it is in maintenance until {format_time(spared_ms)}"
         elif now_ms < due_ms:
-            waits_for = f"its grace ends at {format_time(due_ms)}"
+            waits_for = f"its grace period ends at {format_time(due_ms)}"
         else:
             waits_for = for_all
         found.append(DeadNode(row=row, due_ms=due_ms, waits_for=waits_for))
@@ -71,7 +75,7 @@ def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[
 
 def _holds_all(topology: Topology, down: Sequence[NodeRow], live: Sequence[JobRow]) -> str:
     if job := next((job for job in live if job.kind.startswith(MOVING)), None):
-        return f"{job.kind} is under way: job {job_name(job.job)}"
+        return f"{job.kind} is in progress: job {job_name(job.job)}"
     if len(down) > 1 and OUTAGE_SHARE * len(down) >= len(topology.nodes):
         return f"{len(down)} of {len(topology.nodes)} nodes are down, which looks like an outage"
     if sum(row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP for row in topology.nodes) < NODES_MIN:

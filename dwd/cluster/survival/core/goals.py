@@ -57,7 +57,7 @@ class GoalChecker:
         self._written: dict[Policy, Profile] = {}
 
     def judge(self, aim: BucketGoal) -> GoalStatus:
-        kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} may be lost")
+        kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} can be lost")
         return self.obstacle(aim) or self._stored_otherwise(aim) or self._risk(aim) or kept
 
     def obstacle(self, aim: BucketGoal) -> GoalStatus | None:
@@ -78,10 +78,10 @@ class GoalChecker:
         other = (
             ""
             if aim.policy.profile in {"", AUTO} or not aim.bucket
-            else f", or `dwctl bucket set-profile {aim.bucket} auto`"
+            else f", or run `dwctl bucket set-profile {aim.bucket} auto`"
         )
         return _not_kept(
-            f"the profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other
+            f"profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other
         )
 
     def _stored_otherwise(self, aim: BucketGoal) -> GoalStatus | None:
@@ -91,20 +91,20 @@ class GoalChecker:
                 return _not_kept(
                     f"{counted(blocks, 'block')} of {scheme.scheme} would not survive the loss of "
                     f"{self._now.named(goal, domain)}",
-                    f"store them anew: `dwctl bucket set-profile {aim.bucket} {aim.policy.profile or AUTO}`",
+                    f"rewrite them: `dwctl bucket set-profile {aim.bucket} {aim.policy.profile or AUTO}`",
                 )
         return None
 
     def _risk(self, aim: BucketGoal) -> GoalStatus | None:
         goal, now = aim.policy.goal, self._now.now()
-        down = "bring back what is down: `dwctl topology tree`"
+        down = "bring the failed nodes or devices back online; see `dwctl topology tree`"
         if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
-            return _at_risk("its metadata has no quorum now", down)
+            return _at_risk("its metadata has no quorum", down)
         if reason := self._quorum(self._now, aim):
             return _at_risk(reason, down)
         for scheme in aim.stock.blocks:
             if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.in_use)) is not None:
-                reason = f"blocks of {scheme.scheme} could not be read without {self._now.named(goal, domain)}"
+                reason = f"{scheme.scheme} blocks would be unreadable without {self._now.named(goal, domain)}"
                 moving = len(self._now.devices) == len(self._mended.devices)
                 return _at_risk(reason, "wait until blocks have moved: `dwctl heal status`" if moving else down)
         doubts = aim.stock.doubts()

@@ -34,11 +34,9 @@ class BlockCounts:
         """Returns a sentence for each thing that may be worse than the layouts say."""
         found = []
         if self.astray:
-            found.append(
-                f"repair is pending for {counted(self.astray, 'block')} with fragments missing or out of place"
-            )
+            found.append(f"repair is pending for {counted(self.astray, 'block')} with missing or misplaced fragments")
         if self.silent:
-            found.append(f"{counted(len(self.silent), 'shard')} did not tell what is stored")
+            found.append(f"{counted(len(self.silent), 'shard')} did not report stored data")
         return found
 
 

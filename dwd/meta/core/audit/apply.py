@@ -127,9 +127,15 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
     try:
         chunks = [(acts, *summary_of(acts)) for acts in in_chunks(command.acts)]
     except ValueError as error:
-        raise InvalidArgument("audit.malformed", f"a batch of the audit trail is refused: {error}") from error
+        raise InvalidArgument(
+            "audit.malformed",
+            f"a batch of the audit trail is refused: {error}",  # stored text
+        ) from error
     if any(max(times) > INTEGER_MAX for _, times, _ in chunks):
-        raise InvalidArgument("audit.malformed", "a batch of the audit trail is refused: a time means nothing")
+        raise InvalidArgument(
+            "audit.malformed",
+            "a batch of the audit trail is refused: a time means nothing",  # stored text
+        )
     for acts, times, terms in chunks:
         chain.add(acts, at.stamp, command.node)
         chain.index(times, terms)
@@ -143,7 +149,10 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
 def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
     root = root_numbered(tx, command.number)
     if root is None or root.digest != command.digest or command.number > chain.row.signed + 1:
-        raise Conflict("audit.other_root", f"root {command.number} is not the one that the trail has to have signed")
+        raise Conflict(
+            "audit.other_root",
+            f"root {command.number} is not the one that the trail has to have signed",  # stored text
+        )
     if command.number > chain.row.signed:
         tx.run("UPDATE roots SET signature = ? WHERE number = ?", (command.signature, command.number))
         chain.row.signed = command.number
@@ -153,7 +162,7 @@ def _trim(tx: Tx, chain: _Chain, number: int) -> bool:
     """Returns whether records under that root are left."""
     root = root_numbered(tx, number)
     if root is None or number > chain.row.signed:
-        raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {number}")
+        raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {number}")  # stored text
     spans = list(tx.rows("SELECT last FROM spans WHERE first <= ? ORDER BY first LIMIT ?", (root.last, TRIMMED_SPANS)))
     if not spans:
         return False

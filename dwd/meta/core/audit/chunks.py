@@ -50,7 +50,7 @@ def split_events(joined: bytes) -> list[bytes]:
         end = start + _LENGTH.unpack_from(joined, end)[0]
         acts.append(joined[start:end])
     if end != len(joined) or not acts:
-        raise Corrupt("audit.malformed", "these bytes are no run of acts")
+        raise Corrupt("audit.malformed", "these bytes are no run of acts")  # stored text
     return acts
 
 
@@ -63,11 +63,11 @@ def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
     times, texts = [], dict[bytes, None]()
     for act in acts:
         if len(act) < ACT_HEAD.size:
-            raise ValueError("an act is too short")
+            raise ValueError("an act is too short")  # stored text
         _, at_ms, *lengths = ACT_HEAD.unpack_from(act)
         ends = list(accumulate(lengths, initial=ACT_HEAD.size))
         if ends[-1] != len(act):
-            raise ValueError("the lengths of an act do not add up")
+            raise ValueError("the lengths of an act do not add up")  # stored text
         times.append(at_ms)
         for at in INDEXED:
             texts[act[ends[at] : ends[at + 1]]] = None

@@ -52,7 +52,7 @@ def answer(reader: Reader, query: Query[Any]) -> Any:
         case ListRoots():
             return _roots(reader, query)
         case _:
-            raise InvalidArgument("meta.wrong_group", f"{type(query).__name__} is no question to the audit trail")
+            raise InvalidArgument("meta.wrong_group", f"{type(query).__name__} is not an audit log query")
 
 
 def _head(reader: Reader) -> TrailHead:
@@ -105,7 +105,7 @@ class _Selector:
     def select(self) -> Selection:
         query, first = self._query, self._trail.first
         if query.first < first:
-            raise NotFound("audit.trimmed", f"the trail begins at record {first}", first=first)
+            raise NotFound("audit.trimmed", f"the audit log starts at record {first}", first=first)
         after = self._walk() + self._step
         records = b"".join(self._packed)
         return Selection(
@@ -194,4 +194,4 @@ def _checked(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes
 
 
 def _broken(sequence: int) -> Corrupt:
-    return Corrupt("audit.chain_broken", f"the rows around record {sequence} do not fit the chain", sequence=sequence)
+    return Corrupt("audit.chain_broken", f"the hash chain is broken near record {sequence}", sequence=sequence)

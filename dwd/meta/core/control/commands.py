@@ -358,7 +358,7 @@ REPLACES_VERSION = 19
 
 
 class Holder(IntEnum):
-    """Whose quota it is."""
+    """The owner of a quota."""
 
     BUCKET = 0
     USER = 1

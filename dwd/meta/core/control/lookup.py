@@ -17,7 +17,7 @@ def node_named(topology: Topology, wanted: str) -> NodeRow:
     if wanted in by_name:
         return by_name[wanted]
     if any(wanted in {row.name, hex_id(row.node)} for row in topology.removed):
-        raise NotFound("node.not_found", f"node {wanted[:63]} was removed", hint=f"`{NODES}` shows those there are")
+        raise NotFound("node.not_found", f"node {wanted[:63]} was removed", hint=f"run `{NODES}` to list the nodes")
     by_id = {hex_id(row.node): row for row in topology.nodes}
     return by_id[chosen_id(wanted, {text: row.name for text, row in by_id.items()}, what="node", see=NODES)]
 
@@ -26,8 +26,8 @@ def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
     """Returns the nodes of the zone. Raises NotFound."""
     rows = tuple(row for row in topology.nodes if row.domain.zone == wanted)
     if not rows:
-        hint = "`dwctl topology tree` shows the zones"
-        raise NotFound("node.no_such_zone", f"no node is in zone {wanted[:63]!r}", hint=hint)
+        hint = "run `dwctl topology tree` to list the zones"
+        raise NotFound("node.no_such_zone", f"zone {wanted[:63]!r} has no nodes", hint=hint)
     return rows
 
 

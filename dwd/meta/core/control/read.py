@@ -102,7 +102,9 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case _ if isinstance(query, FederationQuery):
             return shared.answer(reader, query)
         case _:
-            raise VersionRefused("meta.query_unknown", f"control does not know the question {type(query).__name__}")
+            raise VersionRefused(
+                "meta.query_unknown", f"the control group does not support the query {type(query).__name__}"
+            )
 
 
 def topology(reader: Reader) -> queries.Topology:

@@ -27,7 +27,7 @@ from dwd.meta.core.tx import At, Row, StatementFailed, Tx
 LOOKS_A_ROW = 4
 """The number of rows that can be verified for the cost of changing one."""
 KEY_CHARACTERS_SHOWN = 200
-MEND = "mend or delete that row and finalise again, or roll the upgrade back"
+MEND = "mend or delete that row and finalise again, or roll the upgrade back"  # stored text
 
 
 @frozen

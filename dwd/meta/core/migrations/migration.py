@@ -62,9 +62,9 @@ class Migration:
     def __post_init__(self) -> None:
         walks = [walk for walk in (self.walk, self.walk_back) if walk is not None]
         if bool(self.irreversible) == bool(self.backward or self.walk_back):
-            raise InvariantViolation(f"migration {self.number} needs a way back, or the reason why it has none")
+            raise InvariantViolation(f"migration {self.number} needs a rollback, or a reason why it is irreversible")
         if not self.scopes or not set(self.scopes) <= set(GROUP_SCOPES):
-            raise InvariantViolation(f"migration {self.number} has to name kinds of groups")
+            raise InvariantViolation(f"migration {self.number} must specify the group types it applies to")
         if (self.walk_back and not self.walk) or any(walk.change.count(ROWS) != 1 or not walk.key for walk in walks):
             raise InvariantViolation(f"a walk of migration {self.number} lacks its key, its forward or {ROWS}")
         statements = [list(map(_tokens, part)) for part in (self.forward, (self.holds,), self.backward)]

@@ -117,7 +117,7 @@ class Stepper:
 
     def next(self, ledger: Ledger) -> SetVersion | MigrationCommand | None:
         """Returns None once the group is there. Raises VersionRefused for a checksum that has changed."""
-        require_unchanged(self._known.migrations, ledger.rows, "the ledger of a group")
+        require_unchanged(self._known.migrations, ledger.rows, "the migration history of a group")
         backward = ledger.version > self._target
         if waiting := due(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
             return MigrateRows(number=waiting[0].number, limit=self._limit, backward=backward)

@@ -176,4 +176,4 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
         case _ if isinstance(query, SharedQuery):
             return read_shared.answer(reader, query)
         case _:
-            raise VersionRefused("meta.query_unknown", f"a shard does not know the question {type(query).__name__}")
+            raise VersionRefused("meta.query_unknown", f"shards do not support the query {type(query).__name__}")

@@ -98,7 +98,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
         _check_fence(shard, stored.layout_epoch)
         (stamp,) = _STAMP.unpack_from(stored.block)
         if stamp_ms(Stamp(stamp)) < oldest:
-            raise Conflict("meta.block_too_old", "a block waited too long for its object; store it anew")
+            raise Conflict("meta.block_too_old", "a block waited too long for its object; store it anew")  # stored text
         if (
             find_block(shard.tx, stored.block) is not None
             or shard.tx.row("SELECT 1 FROM gc WHERE block = ?", (stored.block,)) is not None
@@ -111,7 +111,7 @@ def _check_fence(shard: Shard, epoch: LayoutEpoch) -> None:
     """A layout that retires must not be named again: nobody could say where the block is."""
     fence = shard.layout_fence()
     if epoch < fence:
-        raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)
+        raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
 
 
 def check_shape(stored: StoredBlock) -> None:
@@ -157,7 +157,7 @@ def name_of(shard: Shard, block: BlockId) -> BlockId:
 def _named(shard: Shard, name: BlockId) -> Row:
     row = find_named(shard.tx, name)
     if row is None:
-        raise InvariantViolation("an object names a block that is not there", block=name.hex())
+        raise InvariantViolation("an object references a missing block", block=name.hex())
     return row
 
 
@@ -328,7 +328,7 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
 def _check_made(made: Stamp, at: At) -> None:
     """Whoever removes strays trusts that copies as old as this are named by now or never."""
     if made and stamp_ms(made) < stamp_ms(at.stamp) - FIRST_NAMED_MS_MAX:
-        raise Conflict("meta.repair_too_old", "the fragments were written too long ago; write them anew")
+        raise Conflict("meta.repair_too_old", "the fragments were written too long ago; write them anew")  # stored text
 
 
 def fence_layouts(shard: Shard, command: FenceLayouts, at: At) -> Receipt:

@@ -46,7 +46,7 @@ def release_manifest(shard: Shard, manifest: int) -> None:
     """Drop one object's reference."""
     row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (manifest,))
     if row is None:
-        raise InvariantViolation("an object names a manifest that is not there", manifest=manifest)
+        raise InvariantViolation("an object references a missing manifest", manifest=manifest)
     shard.tx.run("UPDATE manifests SET refs = refs - 1 WHERE manifest = ?", (manifest,))
     if row[0] == 1:
         queue(shard, DrainKind.MANIFEST, manifest)

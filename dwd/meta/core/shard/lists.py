@@ -39,7 +39,10 @@ def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
     """Raises NotFound meta.no_such_list: expired, taken, or somebody else's."""
     row = shard.tx.row("SELECT bucket, key, held, blocks, length FROM lists WHERE list = ?", (target,))
     if row is None or row[2] != 0 or (row[0], row[1]) != (bucket, key):
-        raise NotFound("meta.no_such_list", "the staged blocks are not there any more; send the object anew")
+        raise NotFound(
+            "meta.no_such_list",
+            "the staged blocks are not there any more; send the object anew",  # stored text
+        )
     return Staged(list=target, bucket=bucket, key=key, blocks=row[3], length=row[4])
 
 

@@ -145,9 +145,12 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     if changed or source.etag != command.source_etag or source.sealing != command.source_sealing:
         raise Conflict("meta.source_changed", "the source of the copy changed meanwhile")
     if command.bucket != command.source_bucket:
-        raise InvalidArgument("meta.copy_across_buckets", "each bucket has its own blocks; put the bytes anew")
+        raise InvalidArgument(
+            "meta.copy_across_buckets",
+            "each bucket has its own blocks; put the bytes anew",  # stored text
+        )
     if source.inline_id is not None:
-        raise InvalidArgument("meta.copy_inline", "inline bytes are sealed for their key; put them anew")
+        raise InvalidArgument("meta.copy_inline", "inline bytes are sealed for their key; put them anew")  # stored text
     onto_itself = (command.bucket, key) == (command.source_bucket, source_key)
     if onto_itself and command.headers is None and command.versioning is Versioning.OFF:
         raise InvalidArgument("meta.copy_onto_itself", "a copy onto itself must change the headers")

@@ -31,7 +31,9 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
     limit = page_limit(query.limit)
     start = reader.row("SELECT value FROM counters WHERE name = 'feed_start'")
     if start is not None and 0 < query.after < start[0] and not query.gaps:
-        raise Conflict("meta.feed_truncated", "deletions after this cursor were forgotten; start over")
+        raise Conflict(
+            "meta.feed_truncated", "deletions after this cursor are no longer retained; start from the beginning"
+        )
 
     found = _page(reader, query.after, limit)
     more = len(found) == limit

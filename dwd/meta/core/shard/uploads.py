@@ -137,7 +137,10 @@ def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     if source.object is None or source.object.changed != command.source_seen:
         raise Conflict("meta.source_changed", "the source of the copy changed meanwhile")
     if source.object.sealing or not source.blocks or not 0 <= first < end <= source.blocks[-1].end:
-        raise InvalidArgument("meta.not_shareable", "the range is not one row of extents without a seal; put it anew")
+        raise InvalidArgument(
+            "meta.not_shareable",
+            "the range is not one row of extents without a seal; put it anew",  # stored text
+        )
     found = []
     for placed in source.blocks:
         stored, skipped = placed.content, max(0, first - placed.offset)

@@ -41,6 +41,22 @@ class Partition(StrEnum):
     """More than half are out of reach."""
     UNKNOWN = "unknown"
 
+    @property
+    def description(self) -> str:
+        """The kind in plain words, for prose. JSON and metric labels use the value."""
+        return _DESCRIPTIONS[self]
+
+
+_DESCRIPTIONS = {
+    Partition.NONE: "all regions can reach each other",
+    Partition.ONE_WAY: "a link between regions works in only one direction",
+    Partition.SINGLE_LINK: "some links are down, but every region is reachable through others",
+    Partition.ISOLATED_MINORITY: "a minority of the regions is unreachable from this region",
+    Partition.SPLIT: "half of the regions are unreachable from this region, so neither side has a majority",
+    Partition.ISOLATED_MAJORITY: "this region cannot reach most other regions",
+    Partition.UNKNOWN: "no recent reachability report is available",
+}
+
 
 class Matrix:
     """The evidence that one region has: fresh reports of the regions that it hears, also through others."""
@@ -71,7 +87,7 @@ class Matrix:
         """Returns the region's health, and a sentence for each problem."""
         seen = self.observations(region)
         if not seen and len(self.names) > 1:
-            return Health.UNKNOWN, ["no other region reports on it"]
+            return Health.UNKNOWN, ["no other region has reported its health"]
         evidence = [line for number, one in seen.items() for line in _complaints(self.names[number], one)]
         if seen and not any(one.hears for one in seen.values()):
             return Health.UNHEALTHY, evidence
@@ -141,11 +157,11 @@ def _complaints(reporter: str, seen: Observation) -> list[str]:
     lines, arrears = [], seen.arrears
     if seen.trouble:
         silence = format_duration(seen.silent_ms / 1000)
-        lines.append(f"{reporter} has not heard it for {silence} (phi {seen.phi:.0f}, {seen.trouble})")
+        lines.append(f"unreachable from {reporter} for {silence} (phi {seen.phi:.0f}, {seen.trouble})")
     elif seen.healing:
-        lines.append(f"{reporter} hears it again, and has yet to find their Merkle trees equal")
+        lines.append(f"reachable from {reporter} again, but their Merkle trees are not yet verified to match")
     if arrears is not None and arrears.age_ms > LAG_MS_MAX:
-        lines.append(f"it is {format_duration(arrears.age_ms / 1000)} behind {reporter}")
+        lines.append(f"{format_duration(arrears.age_ms / 1000)} behind {reporter}")
     if arrears is not None and arrears.parked:
-        lines.append(f"it has refused changes of {reporter}: {arrears.parked}")
+        lines.append(f"changes rejected from {reporter}: {arrears.parked}")
     return lines

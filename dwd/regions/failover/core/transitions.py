@@ -35,8 +35,8 @@ def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
         return charter
     for other in charter.failovers:
         if other.outcome is Outcome.RUNNING:
-            hint = f"wait for it, or end it by `dwctl region undrain {charter.numbered(other.source).name}`"
-            raise Conflict("failover.under_way", f"failover {other.name} is under way", hint=hint)
+            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.numbered(other.source).name}`"
+            raise Conflict("failover.under_way", f"failover {other.name} is in progress", hint=hint)
     source = _active(charter, record.source)
     _require_target(charter, record.target)
     return _noted(_with(charter, replace(source, state=RegionState.DRAINING)), record)
@@ -56,7 +56,7 @@ def require_wanted(charter: FederationConfig, name: str) -> Failover:
     """Returns the record. Raises Conflict where something else has ended that failover."""
     record = record_of(charter, name)
     if record is None or record.outcome is Outcome.CANCELLED:
-        raise Conflict("failover.cancelled", f"failover {name} was called off", hint="see `dwctl failover history`")
+        raise Conflict("failover.cancelled", f"failover {name} was cancelled", hint="see `dwctl failover history`")
     return record
 
 
@@ -96,8 +96,8 @@ def automate(charter: FederationConfig, seconds: int) -> FederationConfig:
     if 0 < seconds < AUTOMATIC_SECONDS_MIN:
         raise InvalidArgument("failover.too_eager", f"a region must be down for at least {AUTOMATIC_SECONDS_MIN} s")
     if seconds and len(charter.members()) < AUTOMATIC_MEMBERS_MIN:
-        message = "two regions have no majority once one is lost"
-        raise Conflict("failover.too_few", message, hint="add a third: `dwctl region invite NAME --witness`")
+        message = "two regions cannot form a majority if one is lost"
+        raise Conflict("failover.too_few", message, hint="add a third region: `dwctl region invite NAME --witness`")
     return replace(charter, auto_failover_seconds=seconds)
 
 
@@ -159,7 +159,9 @@ def remove(charter: FederationConfig, number: int) -> FederationConfig:
     region = charter.numbered(number)
     if not charter.stand_ins(region):
         raise SafetyRefused(
-            "failover.last_region", f"no region but {region.name} takes writes", hint="see `dwctl region health`"
+            "failover.last_region",
+            f"{region.name} is the only region that accepts writes",
+            hint="see `dwctl region health`",
         )
     orphans = (replace(one, successor=0) for one in charter.regions if one.successor == number)
     return _with(charter, *orphans, replace(region, state=RegionState.REMOVED))
@@ -189,16 +191,16 @@ def _active(charter: FederationConfig, number: int) -> Region:
 def _require_target(charter: FederationConfig, number: int) -> None:
     region = _active(charter, number)
     if region.seeding:
-        hint = "follow that with `dwctl region seed` there"
+        hint = "run `dwctl region seed` in that region to follow the progress"
         raise Conflict("failover.state", f"region {region.name} is still being seeded", hint=hint)
 
 
 def _wrong_state(region: Region) -> Conflict:
     hint = {
-        RegionState.PAUSED: f"`dwctl region resume {region.name}` comes first",
-        RegionState.DRAINING: f"`dwctl region undrain {region.name}` opens it",
-        RegionState.FENCED: "it opens by itself once it is back and has caught up: `dwctl region health --watch`",
-    }.get(region.state, "name a region that stores objects")
+        RegionState.PAUSED: f"run `dwctl region resume {region.name}` first",
+        RegionState.DRAINING: f"run `dwctl region undrain {region.name}` to reopen it",
+        RegionState.FENCED: "it reopens once it is back and has caught up; run `dwctl region health --watch`",
+    }.get(region.state, "specify a region that stores objects")
     state = "a witness" if region.witness else region.state.name.lower()
     return Conflict("failover.state", f"region {region.name} is {state}", hint=hint)
 

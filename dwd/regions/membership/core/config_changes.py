@@ -27,7 +27,7 @@ REGION_LABEL = declare(
 ENDPOINT = declare(
     TextField(
         name="region.endpoint",
-        about="Where other regions reach a region.",
+        about="The address at which other regions reach a region.",
         rules=(length(3, 255), form("host:port", r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[1-9][0-9]{0,4}")),
         refusal=Refusal(code="federation.endpoint"),
     )
@@ -35,7 +35,7 @@ ENDPOINT = declare(
 S3_URL = declare(
     TextField(
         name="region.s3_url",
-        about="Where the clients of a region find S3.",
+        about="The S3 endpoint for the clients of a region.",
         rules=(
             length(8, 255),
             form("http[s]://host[:port]", r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?"),
@@ -48,7 +48,7 @@ S3_URL = declare(
 def check_endpoints(endpoints: tuple[str, ...]) -> None:
     """Raises InvalidArgument unless a region may have these endpoints."""
     if not 1 <= len(endpoints) <= ENDPOINTS_MAX:
-        raise InvalidArgument("federation.endpoint", f"a region has 1 to {ENDPOINTS_MAX} endpoints")
+        raise InvalidArgument("federation.endpoint", f"a region must have 1 to {ENDPOINTS_MAX} endpoints")
     for endpoint in endpoints:
         ENDPOINT.check(endpoint)
 
@@ -60,7 +60,7 @@ def with_region(charter: FederationConfig, region: Region) -> FederationConfig:
         S3_URL.check(region.s3_url)
     check_endpoints(region.endpoints)
     if len(region.labels) > LABELS_MAX:
-        raise InvalidArgument("federation.label", f"a region has up to {LABELS_MAX} labels")
+        raise InvalidArgument("federation.label", f"a region can have at most {LABELS_MAX} labels")
     for label in region.labels:
         REGION_LABEL.check(label)
     regions = {one.number: one for one in (*charter.regions, region)}
@@ -72,11 +72,15 @@ def invite(charter: FederationConfig, invitation: Invitation, now_unix_ms: int) 
     REGION_NAME.check(invitation.name)
     if any(region.name == invitation.name for region in charter.members()):
         raise AlreadyExists(
-            "federation.name_taken", f"there is a region {invitation.name} already", hint="choose another name"
+            "federation.name_taken", f"region {invitation.name} already exists", hint="choose another name"
         )
     others = [one for one in charter.invitations if one.name != invitation.name and one.expires_unix_ms > now_unix_ms]
     if len(others) >= INVITATIONS_MAX:
-        raise Busy("federation.invitations", f"{INVITATIONS_MAX} invitations are open", hint="wait until some expire")
+        raise Busy(
+            "federation.invitations",
+            f"too many open invitations (limit: {INVITATIONS_MAX})",
+            hint="wait until some expire",
+        )
     return replace(charter, invitations=(*others, invitation))
 
 
@@ -97,14 +101,15 @@ def admit(
     if invitation is None:
         raise PermissionDenied(
             "federation.not_invited",
-            "the token was used already, or is no invitation of a region",
-            hint="make one with `dwctl region invite NAME`",
+            "the token was already used, or is not a region invitation",
+            hint="create one with `dwctl region invite NAME`",
         )
     if known is not None:
-        raise AlreadyExists("federation.cluster_known", f"the cluster is or was region {known.name}")
+        raise AlreadyExists("federation.cluster_known", f"the cluster has already joined as region {known.name}")
     if len(charter.members()) >= MEMBERS_MAX or len(charter.regions) >= REGION_ID_MAX:
         raise InvalidArgument(
-            "federation.full", f"a federation has {MEMBERS_MAX} regions at a time, and {REGION_ID_MAX} in its life"
+            "federation.full",
+            (f"a federation can have at most {MEMBERS_MAX} regions at a time, and {REGION_ID_MAX} over its lifetime"),
         )
     region = Region(
         number=RegionId(len(charter.regions) + 1),
@@ -131,10 +136,10 @@ def secede(federation: Federation) -> FederationConfig:
     if not federation.others():
         return charter
     if own.witness:
-        raise Conflict("federation.witness", "a witness has nothing to serve", hint="stop it once it is removed")
+        raise Conflict("federation.witness", "a witness has no data to serve", hint="stop it after it has been removed")
     if own.state is not RegionState.REMOVED:
         hint = f"run `dwctl region remove {own.name}` in another region first"
-        raise Conflict("federation.state", f"region {own.name} has not heard that it was removed", hint=hint)
+        raise Conflict("federation.state", f"region {own.name} has not been notified of its removal", hint=hint)
     regions = tuple(
         replace(one, state=RegionState.ACTIVE if one == own else RegionState.REMOVED, successor=0, seeding=False)
         for one in charter.regions

@@ -36,9 +36,11 @@ def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) 
     names += sorted({f"bucket {one.bucket}" for one in set(_strong_configs(known)) ^ set(_strong_configs(told))})
     return Unavailable(
         UNVOUCHED,
-        f"only the witness {witness.name} tells of a change in who is trusted, which concerns {names}",
-        hint="wait for a region that stores objects; if none comes back, and you made that change: "
-        f"`dwctl region believe {regions_digest(told)}`",
+        f"only the witness {witness.name} reports a change to the trusted regions, affecting {names}",
+        hint=(
+            "wait for a region that stores objects; if none comes back and you made this change, run `dwctl "
+            f"region believe {regions_digest(told)}`"
+        ),
     )
 
 

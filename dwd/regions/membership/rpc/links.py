@@ -83,7 +83,7 @@ class GrpcLinks:
         self._channels: dict[_Way, grpc.aio.Channel] = {}
         self._shunned: dict[str, float] = {}
         self._asked = 0
-        self._closing = Tasks("links", lambda _, error: _log.warning("a channel did not close", exc_info=error))
+        self._closing = Tasks("links", lambda _, error: _log.warning("failed to close channel", exc_info=error))
 
     async def start(self) -> int:
         """Returns the port that it listens on, or 0. Raises as `RpcServer.start` does."""
@@ -210,7 +210,9 @@ class GrpcLinks:
         if code in {"federation.none", "federation.stranger"}:
             return ""
         return (
-            "nothing answers there" if code in {"rpc.unreachable", "rpc.deadline"} else "something else answers there"
+            "no response at that address"
+            if code in {"rpc.unreachable", "rpc.deadline"}
+            else "a different service responds at that address"
         )
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
@@ -245,7 +247,7 @@ class GrpcLinks:
 
 async def apply_with(token: JoinToken, application: Application, clock: Clock, *, deadline: float) -> CharterNews:
     """Takes up an invitation at the region that made it. Raises what that answers, or Unavailable."""
-    trouble: DwError = Unavailable("federation.unreachable", "the token names no address")
+    trouble: DwError = Unavailable("federation.unreachable", "the token contains no address")
     for address in token.addresses:
         if why := await _hindrance(address, deadline - clock.monotonic()):
             trouble = _inviter_silent(address, why)
@@ -266,8 +268,11 @@ async def apply_with(token: JoinToken, application: Application, clock: Clock, *
 def _inviter_silent(address: str, why: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
-        f"the inviting region does not answer ({address}: {why})",
-        hint="see that `regions` in its section [listen] leads there; after a change of its endpoints, invite anew",
+        f"the inviting region is unreachable ({address}: {why})",
+        hint=(
+            "check that this address leads to `regions` in its [listen] section; if its endpoints changed, create "
+            "a new invitation"
+        ),
     )
 
 
@@ -295,6 +300,6 @@ def _dial(address: str, credential: Credential) -> grpc.aio.Channel:
 def _unreachable(region: Region, trouble: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
-        f"region {region.name} does not answer ({trouble})",
-        hint="see that its nodes run, that their certificates are valid, and that its endpoints can be reached",
+        f"region {region.name} is unreachable ({trouble})",
+        hint="check that its nodes are running, their certificates are valid, and its endpoints are reachable",
     )

@@ -42,7 +42,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 _PURGED = counter(
     "dwd.geo.purged",
-    "Versions that were deleted from old disks because another region had deleted them",
+    "Versions deleted from outdated disks because another region had deleted them",
     "{version}",
     needed_by=Audience.ON_CALL,
 )
@@ -89,8 +89,8 @@ class Purge:
             if copies := await self._unvoted(page):
                 if any(copy.lost_to for copy in copies):
                     text = (
-                        f"Writes and deletions that old disks took in the strong bucket {name} are withdrawn; "
-                        f"`dwctl geo conflict list {name}` shows the objects"
+                        f"Writes and deletions made on outdated disks in the strong bucket {name} were "
+                        f"withdrawn; run `dwctl geo conflict list {name}` to list the objects"
                     )
                     kind = "region.writes_withdrawn"
                     key = f"{kind}/{pact.era}/{self.heard.number}"

@@ -151,7 +151,7 @@ class Watermarks:
         if self._is_alone():
             await self._check_all()
         if self._is_alone():
-            raise Unavailable("federation.unreachable", "no other region has answered since this node started")
+            raise Unavailable("federation.unreachable", "no other region has responded since this node started")
         self._refuse(lambda one: not one.purged)
 
     async def require_caught_up(self) -> None:
@@ -164,8 +164,8 @@ class Watermarks:
         if not (self._started_alone and self._is_alone()):
             return ""
         return (
-            f"the disks of region {self._federation().own.name} are unconfirmed and may be old: "
-            "no other region that stores objects has answered since this node started"
+            f"the disks of region {self._federation().own.name} are unconfirmed and may be outdated: no other "
+            "region that stores objects has responded since this node started"
         )
 
     async def check_at_start(self, done: asyncio.Event) -> None:
@@ -194,12 +194,12 @@ class Watermarks:
         known = await self._behind.find(peer.cluster)
         if known is None or known.value.purged:
             text = (
-                f"Region {peer.name} remembers a later state of this region, whose disks are therefore old. Later "
-                "multipart uploads and idempotency keys are lost, so a repeated request can take effect twice"
+                f"The disks of this region are outdated: region {peer.name} has seen a newer state. Newer "
+                "multipart uploads and idempotency keys are lost, so a retried request can take effect twice"
             )
             event = RecordEvent(kind="region.old_disks", text=text, severity=Severity.WARNING)
             await self._behind.put(peer.cluster, Behind(), expected=known.revision if known else ABSENT, event=event)
-            _log.warning("this region runs on old disks, and catches up", region=peer.name)
+            _log.warning("this region is running on outdated disks and is catching up", region=peer.name)
         self._found_old = True
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
         delivered = min(answer.heard.delivered, stamp_of(self._started_unix_ms))
@@ -299,7 +299,7 @@ class Watermarks:
 
     def _federation(self) -> Federation:
         if (federation := self._meta.view.federation()) is None:
-            raise Unavailable("federation.none", "this cluster is in no federation")
+            raise Unavailable("federation.none", "this cluster is not part of a federation")
         return federation
 
     def _soon(self) -> float:

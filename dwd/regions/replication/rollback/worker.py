@@ -182,16 +182,16 @@ class RollbackWatch:
 
     async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
         others = [one.name for one in self._watermarks.behind() if one.number != peer.number]
-        when = f" only once catching up with {first_few(others)} has ended" if others else ""
+        when = f" only after it has caught up with {first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (
-            f"Region {peer.name} was {what_happened}, so this region serves what it has{when}. {revived}"
-            "It may lack later writes, and also the objects and conflict records that those replaced. "
-            "Keep the copy of the old disks"
+            f"Region {peer.name} was {what_happened}, so this region serves the data it has{when}. "
+            f"{revived}It may lack newer writes, as well as the objects and conflict records that they "
+            "replaced. Keep the copy of the outdated disks"
         )
         await self._end(peer, text, Severity.WARNING)
 
     async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
         await self._watermarks.end(peer, text, severity)
         self._peers[peer.number] = _Peer()
-        _log.warning("catching up has ended", region=peer.name, why=text)
+        _log.warning("catch-up ended", region=peer.name, why=text)

@@ -28,11 +28,14 @@ def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: R
     if len(pact.holders) < COPIES:
         raise InvalidArgument(
             "geo.invalid_level",
-            f"consistency `strong` needs {COPIES} regions that hold the bucket; one is linearizable anyway",
-            hint="add one with --regions",
+            (
+                f"consistency `strong` requires {COPIES} regions that store the bucket; a single region is "
+                "already linearizable"
+            ),
+            hint="add a region with --regions",
         )
     if len(charter.pacts) >= PACTS_MAX:
-        raise InvalidArgument("geo.invalid_level", f"a federation has at most {PACTS_MAX} strong buckets")
+        raise InvalidArgument("geo.invalid_level", f"a federation can have at most {PACTS_MAX} strong buckets")
     return replace(charter, pacts=(*charter.pacts, pact))
 
 
@@ -72,14 +75,14 @@ def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
     standing = _unfenced_voters(charter, pact)
     holders = sum(region.number in pact.holders for region in standing)
     if len(standing) < pact.majority:
-        return False, "no majority of its voters is left"
+        return False, "a majority of its voters is no longer available"
     if holders < COPIES:
-        return False, "new objects are in one region only"
+        return False, "new objects are stored in only one region"
     if len(standing) == pact.majority:
-        return False, "the loss of a region loses nothing, but stops reads and writes"
+        return False, "losing a region loses no data, but stops reads and writes"
     if holders == COPIES:
-        return True, "reads and deletions go on at once, other writes once the lost region is failed over"
-    return True, "reads and writes go on at once"
+        return True, "reads and deletions continue immediately; other writes resume once the lost region is failed over"
+    return True, "reads and writes continue immediately"
 
 
 def _unfenced_voters(charter: FederationConfig, pact: Pact) -> list[Region]:

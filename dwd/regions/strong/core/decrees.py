@@ -92,14 +92,16 @@ def refusal(fate: Fate) -> DwError | None:
         case Fate.DONE_ON_NOTHING | Fate.DONE_ON_OBJECT:
             return None
         case Fate.NOTHING_TO_MATCH:
-            return NotFound("objects.no_such_key", "there is no such object to match")
+            return NotFound("objects.no_such_key", "the object in the precondition does not exist")
         case Fate.NO_MATCH:
-            return Conflict("objects.precondition_failed", "the object is not the one named", condition="If-Match")
+            return Conflict(
+                "objects.precondition_failed", "the object does not match the precondition", condition="If-Match"
+            )
         case Fate.UNWANTED_MATCH:
-            return Conflict("objects.precondition_failed", "the object is there already", condition="If-None-Match")
+            return Conflict("objects.precondition_failed", "the object already exists", condition="If-None-Match")
         case Fate.NOT_AS_SEEN:
-            return Conflict("meta.object_changed", "the object is not what it was when its deletion was decided")
+            return Conflict("meta.object_changed", "the object changed after it was selected for deletion")
         case Fate.WITHDRAWN:
-            return Conflict("geo.write_withdrawn", "the write is too old to be finished", hint="begin it anew")
+            return Conflict("geo.write_withdrawn", "the write is too old to be completed", hint="start the write again")
         case _:
             assert_never(fate)

@@ -13,6 +13,7 @@ from dwd.meta.core.control.events.commands import (
     ListEvents,
     Severity,
 )
+from dwd.meta.core.stored_texts import reworded_event
 from dwd.meta.core.tx import Reader, Row, Value
 
 PAGE_CHARACTERS = 256 * 1024
@@ -102,7 +103,7 @@ def _event(row: Row) -> EventRow:
         event=event,
         unix_ms=unix_ms,
         kind=kind,
-        text=text,
+        text=reworded_event(kind, text),
         about=table.subjects_of(about),
         severity=Severity(severity),
         cause=cause,

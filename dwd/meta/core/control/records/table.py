@@ -103,5 +103,9 @@ def _judge(control: Control, change: SetRecord) -> bytes | None:
     require_present(control, change.sealed or b"")
     row = control.tx.row("SELECT revision, sealed FROM records WHERE path = ?", (path,))
     if change.expected not in {None, row[0] if row else ABSENT}:
-        raise Conflict("meta.record_changed", f"{path} was changed meanwhile", hint="look at it anew, then try again")
+        raise Conflict(
+            "meta.record_changed",
+            f"{path} was changed meanwhile",
+            hint="look at it anew, then try again",  # stored text
+        )
     return bytes(row[1]) if row else None

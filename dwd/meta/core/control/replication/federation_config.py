@@ -78,7 +78,7 @@ def decode_charter(encoded: bytes) -> FederationConfig:
         return _codec().validate_json(encoded)
     except ValidationError as error:
         raise VersionRefused(
-            "federation.charter_unknown", "the federation's charter cannot be read", hint="upgrade this region"
+            "federation.charter_unknown", "the federation configuration cannot be read", hint="upgrade this region"
         ) from error
 
 

@@ -26,9 +26,9 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
     if member.plain_length != command.size:
         raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
     if not shard.keeps_bundles():
-        raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")
+        raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")  # stored text
     if not shard.bounds().holds(command.bucket, command.bundle_key.encode()):
-        raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")
+        raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")  # stored text
     if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
         return False
     _check_new(shard, stored, at)
@@ -93,7 +93,7 @@ def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.Membe
 
 def _check_new(shard: Shard, stored: StoredBlock, at: At) -> None:
     if shard.tx.row("SELECT 1 FROM spent_bundles WHERE bundle = ?", (stored.block,)):
-        raise Conflict(BUNDLE_CLOSED, "the bundle was given up meanwhile; store the object anew")
+        raise Conflict(BUNDLE_CLOSED, "the bundle was given up meanwhile; store the object anew")  # stored text
     blocks.check_new(shard, (stored,), at)
 
 

@@ -93,7 +93,7 @@ def take_out(shard: Shard, row: MemberRow) -> bool:
     tx, one = shard.tx, row.member
     found = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
     if found is None:
-        raise InvariantViolation("a member names a bundle that is not there", block=row.bundle.hex())
+        raise InvariantViolation("a member references a missing bundle", block=row.bundle.hex())
     length, live = found
     tx.run("DELETE FROM members WHERE name = ?", (one.block,))
     shard.use(row.bucket, packed=-one.plain_length, stored=-one.length)

@@ -82,7 +82,7 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
         raise Busy(
             "geo.winner_under_way",
             "the write that won has not come to this region yet",
-            hint="wait for it, decide in its region, or keep the loser or both",
+            hint="wait for it, decide in its region, or keep the loser or both",  # stored text
         )
 
 

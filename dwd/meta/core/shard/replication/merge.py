@@ -120,7 +120,7 @@ def _take_edits(
     at: At,
 ) -> None:
     if found is None:
-        raise InvariantViolation("an entry names a version that is not there", bucket=command.bucket)
+        raise InvariantViolation("an entry references a missing version", bucket=command.bucket)
     slot, held = Slot(key=command.key, name=command.slot), found.content
     if merged.notes != UNEDITED:
         lock = version_notes.lock_of(merged.notes)

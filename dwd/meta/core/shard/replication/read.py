@@ -185,7 +185,7 @@ def _parcel(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Par
     )
     row = got.object
     if row is None:
-        raise InvariantViolation("an entry names a version that is not there", bucket=bucket)
+        raise InvariantViolation("an entry references a missing version", bucket=bucket)
     return Parcel(entry=entry, content=content_of(reader, row), inline=got.inline, blocks=got.blocks)
 
 

@@ -95,5 +95,5 @@ def is_closed(reader: Reader) -> bool:
 
 def closed(group: int = 0) -> WrongShard:
     """Returns the answer of a closed shard to every command and question. The shard does not say its `group`."""
-    message = "the shard was split or merged, and others have its keys"
+    message = "the shard was split or merged, and its keys moved to other shards"
     return WrongShard("meta.wrong_shard", message, hint="try again", group=group)

@@ -41,7 +41,7 @@ def change_refs(tx: Tx, name: BlockId, change: int) -> None:
     """Counts references to a name that has no row here, and so must be foreign."""
     found = find(tx, name)
     if found is None:
-        raise InvariantViolation("an object names a block that is not there", block=name.hex())
+        raise InvariantViolation("an object references a missing block", block=name.hex())
     keep(tx, found._replace(refs=found.refs + change))
 
 

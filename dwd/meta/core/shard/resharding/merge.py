@@ -65,7 +65,7 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
     one, other = Shard(left), Shard(right)
     for shard in (one, other):
         if shard.trims():
-            raise InvariantViolation("a shard that trims was closed")
+            raise InvariantViolation("a shard was closed while it was being trimmed")
         for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
             while not has_version(left, INHERITED_VERSION) and holds.apply(shard, ReleaseHold(hold=hold), at).more:
                 continue

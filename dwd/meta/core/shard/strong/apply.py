@@ -65,7 +65,7 @@ def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
         if not isinstance(command, CloseConflict):
             raise changing(command.bucket)
         if command.keep is not Keep.CURRENT:
-            raise not_offered(command.bucket, "bringing back the loser of an earlier conflict")
+            raise not_offered(command.bucket, "bringing back the loser of an earlier conflict")  # stored text
     return command
 
 

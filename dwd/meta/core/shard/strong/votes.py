@@ -122,7 +122,7 @@ def _keep(tx: Tx, era: int, key: str, vote: KeyVote) -> None:
 def _check(ballot: int, decree: Decree, at: At) -> None:
     numbers = (ballot - 1, decree.dot, decree.draft, decree.floor, *decree.vector)
     if len(decree.verdicts) > VERDICTS_MAX or not all(0 <= number < _NUMBER_MAX for number in numbers):
-        raise InvalidArgument("geo.malformed", "a ballot or its decree cannot be read")
+        raise InvalidArgument("geo.malformed", "a ballot or its decree cannot be read")  # stored text
     newest = max((decree.dot, decree.draft, decree.floor, *decree.vector))
     if stamp_ms(newest) > stamp_ms(at.stamp) + _AHEAD_MS_MAX:
         require_in_time(newest, at.stamp)
