@@ -29,74 +29,74 @@ PIPE_CLOSED = 141
 COLLECT_AFTER_OBJECTS = 100_000
 """A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
 GROUPS = {
-    "cluster": ("dwctl.commands.cluster.verbs", "The cluster as a whole: status, tier, verify, recover."),
-    "node": ("dwctl.commands.node.verbs", "Nodes: list, show, let in, maintenance, drain, replace, remove."),
-    "device": ("dwctl.commands.blocks.device", "Devices: list, show, drain, undrain, retire."),
-    "topology": ("dwctl.commands.cluster.topology", "Failure domains and what is survived: tree, goals, autopilot."),
-    "layout": ("dwctl.commands.blocks.layout", "Which devices hold what: show, plan, apply, revert, auto."),
-    "heal": ("dwctl.commands.blocks.heal", "Repair and rebalance: status, list, retry, pace."),
-    "scrub": ("dwctl.commands.blocks.scrub", "Verifying what is stored: start, status, period."),
+    "cluster": ("dwctl.commands.cluster.verbs", "Manage the cluster: status, tier, verify, recover."),
+    "node": ("dwctl.commands.node.verbs", "Manage nodes: list, join-token, drain, replace, remove."),
+    "device": ("dwctl.commands.blocks.device", "Manage storage devices: list, drain, undrain, retire."),
+    "topology": ("dwctl.commands.cluster.topology", "Show failure domains, survival goals and autopilot."),
+    "layout": ("dwctl.commands.blocks.layout", "Manage data placement: show, plan, apply, revert."),
+    "heal": ("dwctl.commands.blocks.heal", "Monitor and tune repair and rebalancing."),
+    "scrub": ("dwctl.commands.blocks.scrub", "Verify stored data: start, status, period."),
     "alert": (
         "dwctl.commands.features.alerting.verbs",
-        "What is wrong, and who is told: list, ack, silence, channels.",
+        "Manage alerts, silences, rules and channels.",
     ),
     "incident": (
         "dwctl.commands.features.compliance.incident",
-        "What went wrong, and its time line: open, update, close, list, show.",
+        "Track incidents: open, update, close, list, show.",
     ),
-    "slo": ("dwctl.commands.features.slo", "Objectives and error budgets: status, explain, report, apply."),
+    "slo": ("dwctl.commands.features.slo", "Track service level objectives and error budgets."),
     "compliance": (
         "dwctl.commands.features.compliance.verbs",
-        "HIPAA, PCI-DSS, SOC 2, ISO 27001: enable, status, test, report.",
+        "Enforce and report on HIPAA, PCI-DSS, SOC 2, ISO 27001.",
     ),
-    "job": ("dwctl.commands.meta.job", "Long work: list, start, show, watch, cancel, pause, resume."),
+    "job": ("dwctl.commands.meta.job", "Manage long-running jobs: list, watch, cancel, pause."),
     "upgrade": (
         "dwctl.commands.features.upgrade.verbs",
-        "Another release, and back: plan, start, status, rollback, finalize.",
+        "Upgrade the cluster: plan, start, rollback, finalize.",
     ),
-    "raft": ("dwctl.commands.raft.verbs", "The consensus groups: status, member, transfer, compact."),
-    "shard": ("dwctl.commands.cluster.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),
-    "bucket": ("dwctl.commands.objects.bucket", "Buckets: create, list, show, change, empty, delete."),
+    "raft": ("dwctl.commands.raft.verbs", "Manage Raft groups: status, member, transfer, compact."),
+    "shard": ("dwctl.commands.cluster.shard.verbs", "Manage metadata shards: list, split, merge, move."),
+    "bucket": ("dwctl.commands.objects.bucket", "Manage buckets: create, list, set, empty, delete."),
     "access": (
         "dwctl.commands.objects.access",
-        "Who may do what with buckets and objects: explain, show, new-buckets.",
+        "Inspect bucket and object permissions.",
     ),
-    "profile": ("dwctl.commands.blocks.profile", "How data survives losses: profiles, and which is chosen."),
-    "object": ("dwctl.commands.objects.object_", "Objects: put, get, list, stat, cp, delete."),
+    "profile": ("dwctl.commands.blocks.profile", "List and explain redundancy profiles."),
+    "object": ("dwctl.commands.objects.object_", "Manage objects: put, get, list, stat, cp, delete."),
     "sql": (
         "dwctl.commands.features.sql.verbs",
-        "Read-only SQL over objects and the cluster: query, table, history, usage.",
+        "Run read-only SQL on objects and cluster state.",
     ),
-    "lifecycle": ("dwctl.commands.objects.lifecycle", "Lifecycle rules of buckets: show, set-day."),
-    "region": ("dwctl.commands.regions.region", "Regions: found a federation, join it, change it."),
-    "failover": ("dwctl.commands.regions.failover", "Fail over a leader, a node, a zone or a region, and back."),
-    "drill": ("dwctl.commands.features.drills", "Rehearse disasters, and measure the recovery."),
-    "geo": ("dwctl.commands.regions.geo", "Replication between regions: watch it, prove it, steer it."),
-    "backup": ("dwctl.commands.features.backup.backup", "Backups: repositories, policies, runs, verification."),
-    "runbook": ("dwctl.commands.features.runbooks", "Rehearse and run procedures, with approvals and undo."),
-    "remote": ("dwctl.commands.objects.remote", "Other S3 servers: add, list, remove."),
-    "storage-class": ("dwctl.commands.objects.storage_class", "Storage classes of S3: list, set."),
-    "user": ("dwctl.commands.objects.user", "Users of the object API: create, list, enable, disable, delete."),
-    "key": ("dwctl.commands.objects.key", "Access keys for S3: create, enable, disable, delete."),
-    "keyring": ("dwctl.commands.net.keyring", "Keys of data at rest: status, rotate, named keys, defaults."),
-    "operator": ("dwctl.commands.api.operator", "Operators and their certificates: add, list, show, renew, revoke."),
-    "token": ("dwctl.commands.api.token", "Tokens of the REST API: create, list, show, revoke."),
+    "lifecycle": ("dwctl.commands.objects.lifecycle", "Inspect bucket lifecycle rules: show, set-day."),
+    "region": ("dwctl.commands.regions.region", "Manage federated regions: init, invite, join, remove."),
+    "failover": ("dwctl.commands.regions.failover", "Fail over a leader, node, zone or region, or fail back."),
+    "drill": ("dwctl.commands.features.drills", "Run disaster recovery drills and measure the results."),
+    "geo": ("dwctl.commands.regions.geo", "Monitor and manage replication between regions."),
+    "backup": ("dwctl.commands.features.backup.backup", "Manage backups: repositories, policies, verification."),
+    "runbook": ("dwctl.commands.features.runbooks", "Test and run procedures, with approvals and undo."),
+    "remote": ("dwctl.commands.objects.remote", "Manage remote S3 servers: add, list, remove."),
+    "storage-class": ("dwctl.commands.objects.storage_class", "Manage S3 storage classes: list, set."),
+    "user": ("dwctl.commands.objects.user", "Manage users: create, list, enable, disable, delete."),
+    "key": ("dwctl.commands.objects.key", "Manage S3 access keys: create, enable, disable, delete."),
+    "keyring": ("dwctl.commands.net.keyring", "Manage encryption keys for data at rest."),
+    "operator": ("dwctl.commands.api.operator", "Manage operators and their certificates."),
+    "token": ("dwctl.commands.api.token", "Manage REST API tokens: create, list, show, revoke."),
     "security": (
         "dwctl.commands.features.intrusion.verbs",
-        "Attacks and weaknesses: status, events, lockouts, scan, siem.",
+        "Monitor attacks, lockouts and vulnerabilities.",
     ),
-    "audit": ("dwctl.commands.features.audit.verbs", "Who did what: query, tail, export, verify, prove, anchor."),
-    "worker": ("dwctl.commands.node.worker", "Background work (repair, collection, layout): list, set, gateways."),
+    "audit": ("dwctl.commands.features.audit.verbs", "Search, export and verify the audit log."),
+    "worker": ("dwctl.commands.node.worker", "Manage background workers: list, set, gateways."),
     "settings": (
         "dwctl.commands.cluster.settings.verbs",
-        "Settings of the cluster: list, set, explain, history, rollback.",
+        "Manage cluster settings: list, set, history, rollback.",
     ),
-    "config": ("dwctl.commands.node.config", "What the nodes' own files say: show."),
-    "metrics": ("dwctl.commands.features.metrics.verbs", "What the nodes have measured: list, query, graph."),
-    "debug": ("dwctl.commands.features.diagnosis.debug", "Finding the cause: bundle, perf."),
-    "validate": ("dwctl.commands.api.validate", "What is accepted from outside: explain, test."),
-    "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
-    "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
+    "config": ("dwctl.commands.node.config", "Show a node's running configuration."),
+    "metrics": ("dwctl.commands.features.metrics.verbs", "Query and plot metrics: list, query, graph."),
+    "debug": ("dwctl.commands.features.diagnosis.debug", "Collect support bundles and run benchmarks."),
+    "validate": ("dwctl.commands.api.validate", "Explain and test input validation rules."),
+    "context": ("dwctl.commands.context", "Choose which cluster dwctl connects to."),
+    "dev": ("dwctl.dev.commands", "Run a local development cluster and inject faults."),
 }
 """The module whose `app` is each group of verbs, and what the group is for."""
 VERBS = {
@@ -146,11 +146,15 @@ def command_tree(first_word: str = "") -> typer.Typer:
     """Returns all commands, or only the group that a command line begins with: loading all is slow."""
     app = typer.Typer(
         name="dwctl",
-        help="Operate a dwd storage cluster.\n\n"
-        "`dwctl help COMMAND` explains a command. `dwctl help topics` lists the pages of the manual.",
+        help=(
+            "Operate a dwd storage cluster.\n\nRun `dwctl help COMMAND` for help on a command, or `dwctl help "
+            "topics` to list the manual pages."
+        ),
         context_settings={"obj": HEADINGS} if first_word not in {*GROUPS, *VERBS} else {},
-        epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 refused by a safety check, 5 unavailable "
-        "(nothing was changed), 6 outcome not known, 7 not allowed, 8 conflict.",
+        epilog=(
+            "Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 blocked by a safety check, 5 "
+            "unavailable (nothing was changed), 6 outcome unknown, 7 permission denied, 8 conflict."
+        ),
         add_completion=False,
     )
     app.callback()(options)

@@ -45,11 +45,10 @@ complete --command dwctl --no-files --arguments '(__dwctl_complete)'""",
 }
 
 
-def completion(shell: Annotated[Shell, typer.Argument(help="Whose script.")]) -> None:
-    """Print the script that completes verbs, options, and names from the cluster.
+def completion(shell: Annotated[Shell, typer.Argument(help="The shell to print the script for.")]) -> None:
+    """Print a shell completion script. It completes commands, options and resource names.
 
-    For bash, put `eval "$(dwctl completion bash)"` into ~/.bashrc.
-    For zsh, put `eval "$(dwctl completion zsh)"` into ~/.zshrc, after compinit.
-    For fish, write the script to ~/.config/fish/completions/dwctl.fish.
+    For bash, add `eval "$(dwctl completion bash)"` to ~/.bashrc. For zsh, add `eval "$(dwctl completion zsh)"` to
+    ~/.zshrc, after compinit. For fish, write the script to ~/.config/fish/completions/dwctl.fish.
     """
     print_exact(SCRIPTS[shell])

@@ -31,7 +31,7 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command("list", epilog="Example: dwctl context list")
 def list_(sink: Output) -> None:
-    """List the known clusters."""
+    """List the saved contexts."""
     known = contexts.contexts()
     rows = ((name, "yes" if current else "-", path) for name, (path, current) in known.items())
     sink.table(
@@ -44,77 +44,75 @@ def list_(sink: Output) -> None:
 def use(
     sink: Output,
     cluster: Annotated[str, typer.Argument(help="A cluster.json, its directory, or a context name.")],
-    name: Annotated[str, typer.Option(help="The name to remember it by; default: the cluster's.")] = "",
+    name: Annotated[str, typer.Option(help="Name for the context; default: the cluster name.")] = "",
 ) -> None:
-    """Make a cluster the default."""
+    """Set the current context."""
     path = contexts.resolve(cluster)
     found = contexts.read_cluster(path)
     called = str(found.document.get("cluster", ""))
     chosen = name or (called if called and Path(called).name == called else path.resolve().parent.name)
     chosen = contexts.remember(chosen, path)
-    sink.value({"context": chosen, "cluster": str(path.resolve())}, f"dwctl now talks to {chosen} ({path})")
+    sink.value({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
 
 
 @app.command(epilog="Example: dwctl context login 10.0.0.7:7401 --authority authority.pem --out prod")
 def login(
     sink: Output,
-    address: Annotated[list[str], typer.Argument(help="HOST:PORT where nodes take tokens: their listen.tokens.")],
-    authority: Annotated[Path, typer.Option(help="authority.pem from the identity_dir of one of the nodes.")],
-    out: Annotated[Path, typer.Option(help="The directory that keeps the context, with the token's secret.")],
+    address: Annotated[list[str], typer.Argument(help="HOST:PORT of a node's token listener (listen.tokens).")],
+    authority: Annotated[Path, typer.Option(help="The CA file authority.pem from a node's identity_dir.")],
+    out: Annotated[Path, typer.Option(help="Directory in which to save the context, including the token secret.")],
 ) -> None:
-    """Call a cluster with a token instead of a certificate. The secret is read from standard input."""
+    """Log in to a cluster with a token instead of a certificate. The secret is read from standard input."""
     with blaming("standard input", code="context.no_token"):
         word = typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
     who = log_in(address, authority, word, out)
     chosen = contexts.remember(out.resolve().name, out / "cluster.json")
     sink.value(
         {"context": chosen, "token": who.name, "role": who.role},
-        f"dwctl now talks to {chosen} as {who.role}, until {when(who.ends_unix_ms)}",
+        f"switched to context {chosen} with role {who.role}; the token expires at {when(who.ends_unix_ms)}",
     )
 
 
 @app.command(epilog="Example: dwctl context forget lab")
-def forget(
-    sink: Output, name: Annotated[str, typer.Argument(help="A context, as `dwctl context list` names it.")]
-) -> None:
-    """Forget a context; the cluster itself stays as it is."""
+def forget(sink: Output, name: Annotated[str, typer.Argument(help="Context name from `dwctl context list`.")]) -> None:
+    """Remove a saved context. The cluster is not affected."""
     if name not in contexts.contexts():
-        raise NotFound("context.not_found", f"no context {name!r}", hint="`dwctl context list` shows the contexts")
+        raise NotFound("context.not_found", f"context {name!r} not found", hint="run `dwctl context list`")
     contexts.forget_name(name)
-    sink.value({"forgotten": name}, f"forgot context {name}")
+    sink.value({"forgotten": name}, f"removed context {name}")
 
 
 @app.command(epilog="Example: dwctl context find 10.0.0.7:7400")
 def find(
     sink: Output,
-    address: Annotated[list[str], typer.Argument(help="HOST:PORT of a node's gRPC listener; any one that answers.")],
+    address: Annotated[list[str], typer.Argument(help="HOST:PORT of the gRPC listener of any reachable node.")],
     context: ContextOption = None,
 ) -> None:
-    """Find the cluster's nodes again, by one of them, when they all have other addresses than dwctl knows."""
+    """Rediscover the cluster's nodes from one address. Use this when the addresses of all nodes have changed."""
     with admin(context, at=address) as client:
         nodes = sorted(cluster_status(client).nodes, key=lambda node: natural(node.name))
     sink.value(
         {"nodes": [{"id": node.id, "name": node.name, "grpc": node.grpc} for node in nodes]},
-        f"{len(nodes)} nodes are known now: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
+        f"found {len(nodes)} nodes: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
     )
 
 
 @app.command(epilog="Example: dwctl context trust /tmp/authority.pem")
 def trust(
     sink: Output,
-    file: Annotated[Path, typer.Argument(help="authority.pem from the identity_dir of one of the cluster's nodes.")],
+    file: Annotated[Path, typer.Argument(help="The CA file authority.pem from a node's identity_dir.")],
     context: ContextOption = None,
 ) -> None:
-    """Trust the authorities in FILE: for a dwctl that was away while the cluster was given a new one."""
+    """Trust the certificate authorities in FILE. Use this if dwctl missed a rotation of the cluster's CA."""
     cluster = contexts.find_cluster(context)
     count = trust_file(cluster, file)
-    named = "authority is" if count == 1 else "authorities are"
-    sink.value({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} trusted now")
+    named = "certificate authority is" if count == 1 else "certificate authorities are"
+    sink.value({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} now trusted")
 
 
 @app.command(epilog="Example: dwctl context show")
 def show(sink: Output, context: ContextOption = None) -> None:
-    """Show who you are: cluster, operator, role, and how long your certificate lasts."""
+    """Show the current cluster, operator, role and certificate expiry."""
     found = contexts.find_cluster(context)
     if found.token is not None:
         _show_token(sink, found)
@@ -135,12 +133,10 @@ def show(sink: Output, context: ContextOption = None) -> None:
     }
     until = f"until {when(credentials.ends_unix_ms)}" if left > 0 else f"since {when(credentials.ends_unix_ms)}"
     human = (
-        f"cluster      {document['cluster']} ({credentials.cluster_id})\n"
-        f"context      {found.path}\n"
-        f"operator     {credentials.name}\n"
-        f"role         {role or 'not known: no node told it'}\n"
-        f"certificate  {time_left(left)}, {until}\n"
-        f"nodes        {', '.join(node.grpc for node in found.nodes)}"
+        f"cluster      {document['cluster']} ({credentials.cluster_id})\ncontext      "
+        f"{found.path}\noperator     {credentials.name}\nrole         "
+        f"{role or 'unknown (no node reported it)'}\ncertificate  {time_left(left)}, {until}\nnodes        "
+        f"{', '.join(node.grpc for node in found.nodes)}"
     )
     sink.value(document, human)
     if trouble is not None:
@@ -151,7 +147,7 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
     """Writes a context into `folder` once the cluster has accepted the token. Raises DwError."""
     if (folder / "cluster.json").exists() and read_cluster(folder / "cluster.json").token is None:
         raise AlreadyExists(
-            "context.exists", f"{folder} holds an operator's context", hint="give --out a new directory"
+            "context.exists", f"{folder} already contains an operator context", hint="pass a new directory to --out"
         )
     document = {
         "nodes": [{"id": address, "grpc": address} for address in addresses],
@@ -173,7 +169,7 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
                 Path(scratch, name).replace(folder / name)
     except OSError as error:
         raise StorageFailed(
-            "context.unwritable", f"cannot write {folder}: {error.strerror}", hint="give --out a directory of yours"
+            "context.unwritable", f"cannot write {folder}: {error.strerror}", hint="pass a writable directory to --out"
         ) from error
     return who
 

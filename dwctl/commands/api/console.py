@@ -20,16 +20,20 @@ def console(
     client: Client,
     sink: Output,
     via: Annotated[
-        str, typer.Option(metavar="URL", help="Where your browser reaches the node's admin port, such as a tunnel.")
+        str,
+        typer.Option(metavar="URL", help="URL at which your browser reaches the node's admin port, such as a tunnel."),
     ] = "",
 ) -> None:
-    """Print a link that signs you in to the web console, once."""
+    """Print a one-time sign-in link for the web console."""
     via = via.removesuffix("/")
     if via and not _ORIGIN.fullmatch(via):
-        raise InvalidArgument("console.via", f"not an origin: {via[:80]!r}", hint="write it like http://localhost:8490")
+        raise InvalidArgument("console.via", f"invalid origin: {via[:80]!r}", hint="use the form http://localhost:8490")
     link = client.change(client.console.CreateLink, client.console_pb.CreateLinkRequest())
     url = (via or link.origin) + link.path
     sink.value(
         {"url": url, "seconds": link.seconds, "role": link.role},
-        f"{url}\nOpen it within {format_duration(link.seconds)}. It signs you in once, with the role {link.role}.",
+        (
+            f"{url}\nOpen this link within {format_duration(link.seconds)}. It works once and signs you in with "
+            f"the role {link.role}."
+        ),
     )

@@ -42,20 +42,28 @@ class Role(StrEnum):
 def add(
     sink: Output,
     name: NameArgument,
-    out: Annotated[Path, typer.Option("--out", "-o", help="The directory to write: certificate, key, cluster.json.")],
+    out: Annotated[
+        Path, typer.Option("--out", "-o", help="Output directory for the certificate, key and cluster.json.")
+    ],
     role: Annotated[
         Role,
         typer.Option(
-            help="admin: everything; operator: runs the cluster, not users, keys, operators; auditor: reads all but "
-            "what objects hold; backup: reads objects too."
+            help=(
+                "admin: full access. operator: runs the cluster, but cannot manage users, keys or operators. "
+                "auditor: reads everything except object contents. backup: also reads object contents."
+            )
         ),
     ] = Role.OPERATOR,
     bucket: Annotated[
-        list[str] | None, typer.Option(help="Confine them to this bucket, or to all that begin so, like 'team-*'.")
+        list[str] | None,
+        typer.Option(help="Restrict the operator to this bucket, or to a bucket name prefix such as 'team-*'."),
     ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Admit an operator: makes a key here, which never leaves this machine, and has its certificate signed."""
+    """Add an operator.
+
+    The private key is generated on this machine and is not sent to the cluster, which signs the certificate.
+    """
     key = _key(out)
     with admin(context) as client:
         request = client.operators_pb.AddOperatorRequest(
@@ -65,7 +73,7 @@ def add(
             issued = client.change(client.operators.AddOperator, request)
         except OutcomeUnknown as error:
             raise OutcomeUnknown(
-                error.code, error.message, hint="say the same again: it goes on with this key"
+                error.code, error.message, hint="rerun the same command; it reuses the generated key"
             ) from error
         except Exception:
             _give_up(out)
@@ -73,21 +81,23 @@ def add(
         if bucket and not issued.operator.buckets:  # a daemon of an earlier release ignores the field
             client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
             _give_up(out)
-            message = f"the node knows no scopes, so operator {name} was revoked again"
+            message = f"the node does not support bucket scopes, so the new operator {name} was revoked"
             raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
     found = issued.operator
     sink.value(
         {"directory": str(out), **as_document(found)},
-        f"operator {found.name} is admitted as {_role(found)}; the certificate lasts until "
-        f"{when(found.ends_unix_ms)}, and dwctl renews it\n"
-        f"next: give {out} to {found.name}, who says: dwctl context use {shell_word(out)}",
+        (
+            f"added operator {found.name} as {_role(found)}; the certificate is valid until "
+            f"{when(found.ends_unix_ms)}, and dwctl renews it automatically\nnext: give {out} to {found.name}, "
+            f"who then runs: dwctl context use {shell_word(out)}"
+        ),
     )
 
 
 @app.command("list", epilog="Example: dwctl operator list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List the operators with their roles, and how long their certificates last."""
+    """List operators with their roles and certificate expiry."""
     found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
     columns = (
         "name",
@@ -105,17 +115,17 @@ def list_(client: Client, sink: Output) -> None:
         table("operators", columns, rows), {"operators": [_document(o, found.now_unix_ms) for o in found.operators]}
     )
     if not found.known:
-        sink.note("the cluster knows no operators yet: once every node runs a daemon that does, they are shown here")
+        sink.note("the cluster does not track operators yet; they are listed once every node runs a release that does")
 
 
 @app.command(epilog="Example: dwctl operator show ann")
 def show(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
-    """Show one operator: role, state, how long its certificate lasts, who added it."""
+    """Show an operator's role, state, certificate expiry and creator."""
     with admin(context) as client:
         found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
     one = next((o for o in found.operators if o.name == name), None)
     if one is None:
-        raise NotFound("operator.not_found", f"no operator {name!r}", hint="`dwctl operator list` shows them")
+        raise NotFound("operator.not_found", f"operator {name!r} not found", hint="run `dwctl operator list`")
     sink.value(
         _document(one, found.now_unix_ms),
         f"operator {one.name}\n  role         {_role(one)}\n  state        {one.state}\n"
@@ -128,21 +138,24 @@ def show(sink: Output, name: NameArgument, context: ContextOption = None) -> Non
 
 @app.command("renew", epilog="Example: dwctl operator renew")
 def renew_(client: Client, sink: Output) -> None:
-    """Renew your own certificate now; dwctl does it by itself when two thirds of its life are over."""
+    """Renew your own certificate now. Normally dwctl renews it automatically after two thirds of its lifetime."""
     cluster = client.cluster
     if cluster is None:
-        raise InvariantViolation("a connected client has a context")
+        raise InvariantViolation("a connected client must have a context")
     issued = renew(client, cluster, read_credentials(cluster), seconds=RENEW_SECONDS)
     found = issued.operator
-    sink.value(as_document(found), f"the certificate of {found.name} is good until {when(found.ends_unix_ms)}")
+    sink.value(as_document(found), f"the certificate of {found.name} is valid until {when(found.ends_unix_ms)}")
 
 
 @app.command(epilog="Example: dwctl operator revoke ann --yes")
 def revoke(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Refuse an operator everything from now on, on every node, also what is under way. Never the last admin."""
-    confirm(f"Refuse operator {name} everything from now on?", yes=yes, name=name)
+    """Revoke an operator's access on every node.
+
+    Requests in progress are stopped too. The last admin cannot be revoked.
+    """
+    confirm(f"Revoke all access for operator {name}?", yes=yes, name=name)
     found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    sink.value(as_document(found), revoked(f"operator {name} is revoked; what it is doing ends within seconds"))
+    sink.value(as_document(found), revoked(f"revoked operator {name}; requests in progress stop within seconds"))
 
 
 def _role(found: operators_pb2.OperatorInfo) -> str:
@@ -150,7 +163,7 @@ def _role(found: operators_pb2.OperatorInfo) -> str:
 
 
 def _left(one: operators_pb2.OperatorInfo, now_ms: int) -> str:
-    return time_left((one.ends_unix_ms - now_ms) / 1000) if one.ends_unix_ms else "not known"
+    return time_left((one.ends_unix_ms - now_ms) / 1000) if one.ends_unix_ms else "unknown"
 
 
 def _document(one: operators_pb2.OperatorInfo, now_ms: int) -> dict[str, object]:
@@ -164,7 +177,7 @@ def _key(out: Path) -> bytes:
     if (out / "operator.pem").exists():
         raise AlreadyExists(
             "operator.directory_taken",
-            f"{out} holds an operator's certificate already",
+            f"{out} already contains an operator certificate",
             hint="choose another directory",
         )
     try:
@@ -209,5 +222,5 @@ def _unwritable(out: Path, error: OSError) -> StorageFailed:
     return StorageFailed(
         "operator.not_written",
         f"cannot write {out}: {os.strerror(error.errno) if error.errno else error}",
-        hint="choose a directory of yours; say the same again, it goes on with the key that is there",
+        hint="choose a writable directory and rerun the command; an existing key in the directory is reused",
     )

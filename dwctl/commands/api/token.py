@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import tokens_pb2
 
 app = typer.Typer(no_args_is_help=True)
-IdArgument = Annotated[str, typer.Argument(metavar="ID", help="The token's id, as `dwctl token list` shows it.")]
+IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Token ID from `dwctl token list`.")]
 ACCESSES = ("read", "write")
 
 
@@ -35,37 +35,45 @@ class Role(StrEnum):
 def create(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="What it is for, in your words.")],
+    name: Annotated[str, typer.Argument(help="A name that describes the token's purpose.")],
     role: Annotated[
-        Role, typer.Option(help="writer, reader: for applications, objects only; the others: as those of operators.")
+        Role,
+        typer.Option(
+            help=(
+                "writer and reader are for applications and only give access to objects. The other roles are the same "
+                "as for operators."
+            )
+        ),
     ],
     scope: Annotated[
         list[str] | None,
         typer.Option(
             metavar="BUCKET[/PREFIX][:read|:write]",
-            help="Keep a writer or reader to these keys; may be repeated. Default: wherever its user may act.",
+            help="Restrict a writer or reader to these keys; repeatable. Default: everything its user can access.",
         ),
     ] = None,
     user: Annotated[
-        str, typer.Option(help="The user as whom a writer or reader acts; default: the first administrator.")
+        str, typer.Option(help="The user that a writer or reader acts as; default: the first administrator.")
     ] = "",
-    days: Annotated[int, typer.Option(min=1, help="How long it lasts.")] = 90,
+    days: Annotated[int, typer.Option(min=1, help="Days until the token expires.")] = 90,
 ) -> None:
-    """Make a token. Its secret is shown now and never again."""
+    """Create a token. The secret is shown only once."""
     request = client.tokens_pb.CreateTokenRequest(
         name=name, role=role.value, user=user, scopes=[_scope(client, text) for text in scope or ()], days=days
     )
     made = client.change(client.tokens.CreateToken, request)
     sink.value(
         as_document(made),
-        f"token  {made.id}\nsecret {made.secret}\nKeep the secret: it is not shown again. It lasts until "
-        f"{when(made.expires_unix_ms)}; callers send it as: Authorization: Bearer SECRET",
+        (
+            f"token  {made.id}\nsecret {made.secret}\nSave the secret now: it is not shown again. It expires at "
+            f"{when(made.expires_unix_ms)}. Clients send it as: Authorization: Bearer SECRET"
+        ),
     )
 
 
 @app.command("list", epilog="Example: dwctl token list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List the tokens: what each is for, its role, and how long it lasts."""
+    """List tokens with their names, roles and expiry."""
     found = client.ask(client.tokens.ListTokens, client.tokens_pb.ListTokensRequest())
     columns = (
         "id",
@@ -84,7 +92,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl token show dwt_abcdefghijklmnop")
 def show(client: Client, sink: Output, token: IdArgument) -> None:
-    """Show one token: what it may do, where, until when, and who made it."""
+    """Show a token's role, scopes, expiry and creator."""
     found = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
     sink.value(
         as_document(found),
@@ -98,10 +106,10 @@ def show(client: Client, sink: Output, token: IdArgument) -> None:
 
 @app.command(epilog="Example: dwctl token revoke dwt_abcdefghijklmnop --yes")
 def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False) -> None:
-    """Refuse a token from now on, on every node within five seconds."""
-    confirm(f"Refuse token {token} from now on?", yes=yes, name=token)
+    """Revoke a token. This takes effect on every node within five seconds."""
+    confirm(f"Revoke token {token}?", yes=yes, name=token)
     found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    sink.value(as_document(found), revoked(f"token {token} is revoked"))
+    sink.value(as_document(found), revoked(f"revoked token {token}"))
 
 
 def _scope(client: Client, text: str) -> tokens_pb2.Scope:
@@ -115,7 +123,7 @@ def _scope(client: Client, text: str) -> tokens_pb2.Scope:
 
 def _scopes(token: tokens_pb2.Token) -> str:
     texts = (f"{s.bucket}/{s.prefix}" + (f":{s.access}" if s.access else "") for s in token.scopes)
-    return " ".join(texts) or ("everything of its user" if token.user else "-")
+    return " ".join(texts) or ("same as its user" if token.user else "-")
 
 
 def _left(token: tokens_pb2.Token, now_ms: int) -> str:

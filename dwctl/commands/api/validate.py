@@ -19,9 +19,9 @@ app = typer.Typer(no_args_is_help=True)
 def explain(
     client: Client,
     sink: Output,
-    field: Annotated[str, typer.Argument(help="A field of S3, of dwctl or of the settings; default: list all.")] = "",
+    field: Annotated[str, typer.Argument(help="An S3, dwctl or settings field; default: list all fields.")] = "",
 ) -> None:
-    """Explain what a field accepts: bucket.name, object.key, raft.tick_ms ..."""
+    """Show which values a field accepts. Fields include bucket.name, object.key and raft.tick_ms."""
     request = client.validation_pb.ListFieldsRequest(name=field)
     found = client.ask(client.validation.ListFields, request).fields
     if not field:
@@ -37,17 +37,17 @@ def explain(
 @app.command("test", epilog="Example: dwctl validate test bucket.name My_Bucket")
 def judge(
     sink: Output,
-    field: Annotated[str, typer.Argument(help="The field; `dwctl validate explain` lists them.")],
-    value: Annotated[str, typer.Argument(help="What it would be given.")],
+    field: Annotated[str, typer.Argument(help="Field name from `dwctl validate explain`.")],
+    value: Annotated[str, typer.Argument(help="The value to test.")],
     context: ContextOption = None,
 ) -> None:
-    """Test whether a field would take a value. Exits 1 if not."""
+    """Test whether a value is valid for a field. Exits 1 if it is not."""
     with admin(context) as client:
         request = client.validation_pb.TestFieldRequest(name=field, value=os.fsencode(value))
         verdict = client.ask(client.validation.TestField, request)
-    text = f"{field} takes it"
+    text = f"the value is valid for {field}"
     if not verdict.accepted:
-        text = f"refused by the rule {verdict.broken.name}: {field} takes {verdict.broken.allowed}\n  {verdict.message}"
+        text = f"rejected by rule {verdict.broken.name}: {field} accepts {verdict.broken.allowed}\n  {verdict.message}"
     sink.value(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)

@@ -18,9 +18,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
-DeviceArgument = Annotated[
-    str, typer.Argument(metavar="DEVICE", help="Its id, or so much of it that no other begins alike.")
-]
+DeviceArgument = Annotated[str, typer.Argument(metavar="DEVICE", help="Device ID, or a unique prefix of it.")]
 
 
 COLUMNS = (
@@ -43,7 +41,7 @@ NAMES = tuple(column.name if isinstance(column, Column) else column for column i
 
 @app.command("list", epilog="Example: dwctl device list")
 def list_(client: Client, sink: Output) -> None:
-    """List the devices of all nodes: what they are able to do, hold and have free, and what was found wrong."""
+    """List the devices of all nodes with their state, usage and errors."""
     found = list(client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices)
     rows = [_row(device) for device in sorted(found, key=lambda d: (natural(d.node_name), d.path, d.id))]
     sink.table(table("devices", COLUMNS, rows), {"devices": [as_document(device) for device in found]})
@@ -51,9 +49,9 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl device show 5f0c1d2e")
 def show(client: Client, sink: Output, device: DeviceArgument) -> None:
-    """Show a device: what it holds and has free, how it does, when it was last read whole."""
+    """Show a device's usage, health and last scrub."""
     found = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
-    called = {one.id: f"of {one.node_name or one.node}" for one in found}
+    called = {one.id: f"on {one.node_name or one.node}" for one in found}
     wanted = chosen_id(device, called, what="device", see="dwctl device list")
     (shown,) = (one for one in found if one.id == wanted)
     lines = [f"{name:<11} {value}" for name, value in zip(NAMES, _row(shown), strict=True) if value not in {"-", ""}]
@@ -95,17 +93,17 @@ def _avoided(device: devices_pb2.Device) -> str:
 
 @app.command(epilog="Example: dwctl device drain 5f0c1d2e --dry-run")
 def drain(client: Client, sink: Output, flags: ForceLastJobFlags, device: DeviceArgument) -> None:
-    """Empty a device: it is read until others hold what it held. Cancelling the job takes it back."""
+    """Move a device's data to other devices. It serves reads until the move is complete. Cancel the job to undo."""
     run_job(client, sink, "device.drain", {"device": device}, flags)
 
 
 @app.command(epilog="Example: dwctl device undrain 5f0c1d2e")
 def undrain(client: Client, sink: Output, flags: JobFlags, device: DeviceArgument) -> None:
-    """Take a device back that was drained: data comes to it again."""
+    """Return a drained device to service, so that it receives data again."""
     run_job(client, sink, "device.undrain", {"device": device}, flags)
 
 
 @app.command(epilog="Example: dwctl device retire 5f0c1d2e")
 def retire(client: Client, sink: Output, flags: ForceLastJobFlags, device: DeviceArgument) -> None:
-    """Let a device that holds nothing any more, or is lost, leave the cluster; --force also one that holds data."""
+    """Remove an empty or lost device from the cluster. Pass --force to remove a device that still has data."""
     run_job(client, sink, "device.retire", {"device": device}, flags, destroys=device)

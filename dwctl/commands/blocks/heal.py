@@ -30,10 +30,10 @@ BLOCK_CHARS = 32
 @app.command(epilog="Example: dwctl heal status --watch")
 def status(
     sink: Output,
-    watch: Annotated[bool, typer.Option("--watch", help="Go on showing it until interrupted.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Refresh until interrupted.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show what is to be repaired or moved, how exposed it is, how fast it goes and what is parked."""
+    """Show repair and rebalance progress. Includes the backlog, data at risk, throughput and deferred blocks."""
     most = 0
 
     def page(found: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
@@ -73,43 +73,41 @@ def _print_status(sink: Output, found: heal_pb2.HealStatusReply) -> None:
     sink.page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
 
 
-@app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")
+@app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")  # stored text
 def list_(
     client: Client,
     sink: Output,
-    state: Annotated[str, typer.Option(help="Only done, parked or failed ones.")] = "",
-    cause: Annotated[str, typer.Option(help="Only missing, dead, loan, weaker or rebalance.")] = "",
+    state: Annotated[str, typer.Option(help="Filter by state: done, `parked` (deferred) or failed.")] = "",
+    cause: Annotated[str, typer.Option(help="Filter by cause: missing, dead, loan, weaker or rebalance.")] = "",
     bucket: Annotated[str, typer.Option(help="Only blocks of this bucket.")] = "",
-    block: Annotated[str, typer.Option(help="Only this block, or those whose ids begin like this.")] = "",
-    limit: Annotated[int, typer.Option(min=1, max=1_000, help="At most so many, the newest.")] = 50,
+    block: Annotated[str, typer.Option(help="Only blocks with this ID or ID prefix.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=1_000, help="Maximum number of recent entries to show.")] = 50,
 ) -> None:
-    """List repairs and moves from the nodes' ledgers: what was done to which block, why, and how it ended."""
+    """List recorded repairs and moves with their block, cause and result."""
     known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS).nodes
     request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
     found = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
     sink.table(heal_page.repairs(found, {n.id: n.name for n in known}), as_document(found))
     if found.unreachable:
-        sink.note(f"not heard: {', '.join(found.unreachable)}")
+        sink.note(f"no response from: {', '.join(found.unreachable)}")
 
 
 @app.command(epilog="Example: dwctl heal retry --all")
 def retry(
     client: Client,
     sink: Output,
-    block: Annotated[
-        str, typer.Argument(help="A parked block, as `dwctl heal status` shows it; the beginning of its id will do.")
-    ] = "",
-    all_: Annotated[bool, typer.Option("--all", help="Every parked block.")] = False,
+    block: Annotated[str, typer.Argument(help="ID or ID prefix of a deferred block, from `dwctl heal status`.")] = "",
+    all_: Annotated[bool, typer.Option("--all", help="Retry all deferred blocks.")] = False,
 ) -> None:
-    """Try parked blocks again now, instead of after their rest."""
+    """Retry deferred repairs now, without waiting for the back-off."""
     if bool(block) == all_:
-        raise InvalidArgument("heal.which", "say which block, or --all")
+        raise InvalidArgument("heal.which", "specify either a block or --all")
     if block and len(block) < BLOCK_CHARS:
         parked = {one.block: f"{one.bucket}/{one.key}" for one in ask_status(client).parked}
         block = chosen_id(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
-    missing = f"; not heard: {', '.join(reply.unreachable)}" if reply.unreachable else ""
-    sink.value(as_document(reply), f"{reply.retried} blocks are tried again{missing}")
+    missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""
+    sink.value(as_document(reply), f"retrying {reply.retried} blocks{missing}")
 
 
 @app.command(epilog="Example: dwctl heal pace 50MiB; dwctl heal pace auto --objective 15")
@@ -117,15 +115,18 @@ def pace(
     client: Client,
     sink: Output,
     rate: Annotated[
-        str, typer.Argument(help="Bytes a second and device (like 50MiB), or auto: by what clients wait.")
+        str, typer.Argument(help="Bytes per second per device, such as 50MiB, or auto to adapt to client latency.")
     ] = "",
     objective: Annotated[
-        int | None, typer.Option(min=1, max=2**31 - 1, help="Minutes that a block may be one loss from unreadable.")
+        int | None,
+        typer.Option(
+            min=1, max=2**31 - 1, help="Maximum minutes that a block may stay one failure away from being unreadable."
+        ),
     ] = None,
 ) -> None:
-    """Show or set how fast all nodes repair and move, and the exposure objective."""
+    """Show or set the repair and rebalance rate, and the exposure objective."""
     wanted = None if not rate else rate if rate == "auto" else str(parse_rate(rate))
     request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
     reply = client.change(client.healing.SetHealing, request)
-    text = "by what clients wait" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s a device"
+    text = "adapts to client latency" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s per device"
     sink.value(as_document(reply), f"pace: {text}; exposure objective: {reply.exposure_minutes} min")

@@ -25,7 +25,7 @@ _ADDED = re.compile(
 )
 
 ForceFlag = Annotated[
-    bool, typer.Option("--force", help="Also when fewer losses would be survived than the profiles promise.")
+    bool, typer.Option("--force", help="Proceed even if the layout tolerates fewer failures than the profiles require.")
 ]
 
 
@@ -33,9 +33,9 @@ ForceFlag = Annotated[
 def show(
     client: Client,
     sink: Output,
-    profile: Annotated[str, typer.Option(help="Count slots over this profile's fragments.")] = "",
+    profile: Annotated[str, typer.Option(help="Count slots using the fragments of this profile.")] = "",
 ) -> None:
-    """Show which share of the data each device is to hold, and which layouts blocks still lie by."""
+    """Show each device's target share of the data, and the layouts still in use."""
     request = client.layout_pb.ShowLayoutRequest(profile=profile)
     view = client.ask(client.layouts.ShowLayout, request)
     for line in layout_page.head(view):
@@ -52,15 +52,16 @@ def plan(
     sink: Output,
     add_node: Annotated[
         list[str] | None,
-        typer.Option(
-            help="What if this node were there: NAME, then @ZONE/RACK and :WEIGHTxDEVICES as needed; may be repeated."
-        ),
+        typer.Option(help="Simulate adding a node: NAME, with optional @ZONE/RACK and :WEIGHTxDEVICES; repeatable."),
     ] = None,
-    remove_node: Annotated[list[str] | None, typer.Option(help="What if this node (name or id) were gone.")] = None,
-    remove_device: Annotated[list[str] | None, typer.Option(help="What if this device were gone.")] = None,
-    weight: Annotated[list[str] | None, typer.Option(help="What if a device weighed so much: DEVICE=WEIGHT.")] = None,
+    remove_node: Annotated[list[str] | None, typer.Option(help="Simulate removing this node (name or ID).")] = None,
+    remove_device: Annotated[list[str] | None, typer.Option(help="Simulate removing this device.")] = None,
+    weight: Annotated[list[str] | None, typer.Option(help="Simulate a new device weight: DEVICE=WEIGHT.")] = None,
 ) -> None:
-    """Show what a new layout would move and risk: of the present members, staged for `apply`; or of a what-if."""
+    """Show the data movement and risk of a new layout.
+
+    A plan for the current members is staged for `apply`. A simulation is only shown.
+    """
     pb = client.layout_pb
     request = pb.PlanLayoutRequest(
         add_nodes=[_added(client, text) for text in add_node or ()],
@@ -76,15 +77,13 @@ def plan(
 def apply(
     client: Client,
     sink: Output,
-    plan: Annotated[
-        str | None, typer.Option(help="The plan that was shown, by its hash; default: what is staged now.")
-    ] = None,
+    plan: Annotated[str | None, typer.Option(help="Hash of the plan to apply; default: the staged plan.")] = None,
     force: ForceFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Put the staged layout in force. Refused when it is not what was shown, or when less would be survived."""
+    """Apply the staged layout. Fails if it differs from the plan that was shown, or if it reduces fault tolerance."""
     digest = _staged(client, plan or "")
-    confirm("put the staged layout in force?", yes=yes)
+    confirm("Apply the staged layout?", yes=yes)
     _apply(client, digest, sink, force=force)
 
 
@@ -93,13 +92,13 @@ def revert(
     client: Client,
     sink: Output,
     epoch: Annotated[
-        int, typer.Argument(min=0, max=2**63 - 1, help="The layout to go back to; 0: the one before the newest.")
+        int, typer.Argument(min=0, max=2**63 - 1, help="Epoch of the layout to revert to; 0 means the previous layout.")
     ] = 0,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show it, and stage nothing.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan without staging it.")] = False,
     force: ForceFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Go back to the placement of an older layout, under a new epoch. Refused when devices of it are gone."""
+    """Revert to an earlier layout, under a new epoch. Fails if any of its devices no longer exist."""
     request = client.layout_pb.PlanLayoutRequest(revert=True, revert_epoch=epoch, dry_run=dry_run)
     made = (client.ask if dry_run else client.change)(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
     if dry_run or not made.changes:
@@ -107,29 +106,35 @@ def revert(
         return
     if not sink.as_json:
         _show(made, sink)
-    confirm("put it in force?", yes=yes)
+    confirm("Apply this layout?", yes=yes)
     _apply(client, made.hash, sink, force=force)
 
 
 @app.command(epilog="Example: dwctl layout drop")
 def drop(client: Client, sink: Output) -> None:
-    """Forget what is staged."""
+    """Discard the staged layout."""
     reply = client.change(client.layouts.DropStagedLayout, client.layout_pb.DropStagedLayoutRequest())
-    sink.value(as_document(reply), "dropped what was staged" if reply.existed else "nothing was staged")
+    sink.value(as_document(reply), "discarded the staged layout" if reply.existed else "no layout is staged")
 
 
 @app.command(epilog="Example: dwctl layout auto off")
 def auto(
     client: Client,
     sink: Output,
-    switch: Annotated[str, typer.Argument(metavar="on|off", help="on: layouts follow the members by themselves.")],
+    switch: Annotated[
+        str, typer.Argument(metavar="on|off", help="Whether to apply new layouts when membership changes.")
+    ],
 ) -> None:
-    """Let layouts follow the members, or leave them staged until an operator applies them."""
+    """Turn automatic layout changes on or off. When off, new layouts stay staged until an operator applies them."""
     if switch not in {"on", "off"}:
-        raise InvalidArgument("layout.bad_switch", f"on or off, not {switch[:20]!r}")
+        raise InvalidArgument("layout.bad_switch", f"expected on or off, got {switch[:20]!r}")
     request = client.layout_pb.SetLayoutAutomaticRequest(automatic=switch == "on")
     reply = client.change(client.layouts.SetLayoutAutomatic, request)
-    text = "layouts follow the members" if reply.automatic else "layouts wait for `dwctl layout apply`"
+    text = (
+        "new layouts are applied automatically"
+        if reply.automatic
+        else "new layouts stay staged until you run `dwctl layout apply`"
+    )
     sink.value(as_document(reply), text)
 
 
@@ -139,18 +144,20 @@ def _staged(client: Client, wanted: str) -> str:
     if not wanted:
         return view.staged.hash
     if len(wanted) < HASH_CHARACTERS_MIN:
-        raise InvalidArgument("layout.bad_hash", f"at least {HASH_CHARACTERS_MIN} characters of the plan's hash")
+        raise InvalidArgument("layout.bad_hash", f"the plan hash must have at least {HASH_CHARACTERS_MIN} characters")
     if not view.staged.hash.startswith(wanted.lower()):
-        now = f"plan {view.staged.hash} is staged" if view.staged.hash else "nothing is staged any more"
-        message = f"what is staged is not what was shown: {now}"
-        raise Conflict("layout.changed", message, hint="look at it anew: `dwctl layout plan`")
+        now = f"plan {view.staged.hash} is staged" if view.staged.hash else "no plan is staged"
+        message = f"the staged layout has changed since it was shown: {now}"
+        raise Conflict("layout.changed", message, hint="run `dwctl layout plan` again")
     return view.staged.hash
 
 
 def _apply(client: Client, digest: str, sink: Output, *, force: bool) -> None:
     request = client.layout_pb.ApplyLayoutRequest(hash=digest, force=force)
     made = client.change(client.layouts.ApplyLayout, request, seconds=PLAN_SECONDS)
-    sink.value(as_document(made), f"layout {made.epoch} is in force; data moves in the background: `dwctl layout show`")
+    sink.value(
+        as_document(made), f"applied layout {made.epoch}; data is moving in the background, see `dwctl layout show`"
+    )
 
 
 def _show(made: layout_pb2.LayoutPlan, sink: Output) -> None:
@@ -171,7 +178,9 @@ def _added(client: Client, text: str) -> layout_pb2.AddedNode:
     match = _ADDED.fullmatch(text)
     if match is None:
         raise InvalidArgument(
-            "layout.bad_node", f"not a node to add: {text[:60]!r}", hint="NAME[@ZONE[/RACK]][:WEIGHT[xDEVICES]]"
+            "layout.bad_node",
+            f"invalid node specification: {text[:60]!r}",
+            hint="NAME[@ZONE[/RACK]][:WEIGHT[xDEVICES]]",
         )
     found = match.groupdict(default="")
     made: layout_pb2.AddedNode = client.layout_pb.AddedNode(
@@ -188,6 +197,6 @@ def _weight(client: Client, text: str) -> layout_pb2.DeviceWeight:
     device, _, weight = text.partition("=")
     number = parse_number(weight)
     if not device or number is None:
-        raise InvalidArgument("layout.bad_weight", f"not DEVICE=WEIGHT: {text[:60]!r}")
+        raise InvalidArgument("layout.bad_weight", f"expected DEVICE=WEIGHT, got {text[:60]!r}")
     made: layout_pb2.DeviceWeight = client.layout_pb.DeviceWeight(device=device, weight=number)
     return made

@@ -23,12 +23,15 @@ TierOption = Annotated[
     str,
     typer.Option(help="Customer tier: individual, smb, enterprise, high-stakes, hyperscale (default: the cluster's)."),
 ]
-CriticalityOption = Annotated[str, typer.Option(help="How bad a loss would be: low, normal, high, critical.")]
+CriticalityOption = Annotated[str, typer.Option(help="Impact of losing the data: low, normal, high or critical.")]
 
 
 @app.command("list", epilog="Example: dwctl profile list")
 def list_(client: Client, sink: Output) -> None:
-    """List profiles: what they cost, what they survive, and whether this cluster can hold them."""
+    """List profiles with their overhead and fault tolerance.
+
+    Also shows whether this cluster is large enough for each profile.
+    """
     found = client.ask(client.profiles.ListProfiles, client.profiles_pb.ListProfilesRequest())
     columns = (
         "name",
@@ -54,8 +57,8 @@ def list_(client: Client, sink: Output) -> None:
     sink.table(table("profiles", columns, rows), as_document(found))
     if not sink.as_json:
         sink.note(
-            f"{found.cluster}; tier {found.tier}; buckets that name none get {found.default_profile}\n"
-            "also: any rs-K-M with K to 20 and M to 6, raid6-K, raidz3-K; auto chooses: `dwctl profile explain`"
+            f"{found.cluster}; tier {found.tier}; default profile {found.default_profile}\nalso available: "
+            "any rs-K-M (K up to 20, M up to 6), raid6-K, raidz3-K, and auto (see `dwctl profile explain`)"
         )
 
 
@@ -66,11 +69,13 @@ def explain(
     what: Annotated[str, typer.Argument(help="A bucket or a profile; default: auto.")] = "",
     tier: TierOption = "",
     criticality: CriticalityOption = "",
-    devices: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many devices.")] = 0,
-    nodes: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many nodes.")] = 0,
-    zones: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="On a cluster of so many zones.")] = 0,
+    devices: Annotated[
+        int, typer.Option(min=0, max=DOMAINS_MAX, help="Simulate a cluster with this many devices.")
+    ] = 0,
+    nodes: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="Simulate a cluster with this many nodes.")] = 0,
+    zones: Annotated[int, typer.Option(min=0, max=DOMAINS_MAX, help="Simulate a cluster with this many zones.")] = 0,
 ) -> None:
-    """What a bucket's data is stored as, why, and what that costs; here or on a cluster you imagine."""
+    """Explain how a bucket's data is stored, why, and at what overhead. Works for this cluster or a simulated one."""
     request = client.profiles_pb.ExplainProfileRequest(
         what=what, tier=tier, criticality=criticality, devices=devices, nodes=nodes, zones=zones
     )
@@ -82,12 +87,15 @@ def explain(
 def tier_(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="The new tier; without it the present one is shown.")] = "",
+    name: Annotated[str, typer.Argument(help="The new tier. Omit it to show the current tier.")] = "",
 ) -> None:
-    """Show or set the cluster's customer tier. It does not ask; `dwctl cluster tier set` shows the effects first."""
+    """Show or set the cluster's customer tier.
+
+    There is no confirmation prompt. Use `dwctl cluster tier set` to preview the effects.
+    """
     call = client.change if name else client.ask
     found = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
-    sink.value(as_document(found), f"tier {found.tier}" + (" from now on" if found.changed else ""))
+    sink.value(as_document(found), f"tier {found.tier}" + (" is now in effect" if found.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:
@@ -97,17 +105,17 @@ def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:
     yield f"{who} is stored as {found.meanwhile or stored.scheme} on {found.cluster}"
     yield from (f"  {reason}" for reason in found.reasons)
     if stored.missing:
-        until = f"; until then {found.meanwhile} is written, and upgraded" if found.meanwhile else ""
+        until = f"; until then, data is written as {found.meanwhile} and upgraded later" if found.meanwhile else ""
         yield f"  {stored.name} {stored.missing}{until}"
-    small = f"blocks below {format_bytes(found.small_bytes)} as {found.small_as}"
+    small = f"blocks smaller than {format_bytes(found.small_bytes)} use {found.small_as}"
     then = f" as {stored.scheme}" if found.meanwhile else ""
-    yield f"costs     {stored.overhead:.2f} bytes on devices for a byte{then}; {small}"
+    yield f"overhead  {stored.overhead:.2f} raw bytes per byte stored{then}; {small}"
     zones = f", or {found.survives_zones} of {counted(found.zones, 'zone')}" if found.zones > 1 else ""
     nodes = counted(found.survives_nodes, "node")
     yield f"survives  the loss of {counted(found.survives_devices, 'device')}, or {nodes}{zones}"
     yield f"needs     {counted(stored.devices_min, 'device')}"
     if found.stand_ins:
-        yield f"in place  {', '.join(found.stand_ins)} while too few devices are up: they survive as much"
+        yield f"alternate {', '.join(found.stand_ins)} while too few devices are up, with the same fault tolerance"
     weaker = [name for name in found.fallbacks if name not in found.stand_ins]
     if weaker:
         yield f"fallback  {', '.join(weaker)}" + ("" if found.allow_fallback else " (if the bucket allows it)")

@@ -25,15 +25,22 @@ def start(
     sink: Output,
     flags: JobFlags,
     device: Annotated[str | None, typer.Option(help="Only this device.")] = None,
-    node: Annotated[str | None, typer.Option(help="Only the devices of this node (name or id).")] = None,
-    full_speed: Annotated[bool, typer.Option("--full-speed", help="Also when clients have to wait for it.")] = False,
+    node: Annotated[str | None, typer.Option(help="Only the devices of this node (name or ID).")] = None,
+    full_speed: Annotated[
+        bool, typer.Option("--full-speed", help="Run at full speed, even if that slows down clients.")
+    ] = False,
 ) -> None:
-    """Read and verify everything now; what is bad is repaired. Passes come by themselves: see `dwctl scrub status`."""
+    """Verify all stored data now and repair corrupt fragments.
+
+    Scrubs also run automatically: see `dwctl scrub status`.
+    """
     arguments = {name: value for name, value in (("device", device), ("node", node)) if value is not None}
     if len(arguments) > 1:
-        raise InvalidArgument("scrub.arguments", "say --device or --node, not both")
+        raise InvalidArgument("scrub.arguments", "--device and --node cannot be used together")
     if "" in arguments.values():  # an unset variable of a script must not mean every device
-        raise InvalidArgument("scrub.arguments", "an empty name", hint="leave the option out to verify every device")
+        raise InvalidArgument(
+            "scrub.arguments", "the device or node name is empty", hint="omit the option to scrub every device"
+        )
     if full_speed:
         arguments["speed"] = "full"
     run_job(client, sink, "scrub", arguments, flags)
@@ -41,7 +48,7 @@ def start(
 
 @app.command(epilog="Example: dwctl scrub status")
 def status(client: Client, sink: Output) -> None:
-    """Show how far each device is, when it was last read whole, and what was found."""
+    """Show scrub progress, the last full scrub and the errors found on each device."""
     reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
     columns = (
         "node",
@@ -59,12 +66,12 @@ def status(client: Client, sink: Output) -> None:
     shown = [device for device in reply.devices if device.state not in {"lost", "retired"}]
     rows = [_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
     sink.table(table("scrubbing", columns, rows), as_document(reply))
-    sink.note(f"every fragment is read within {reply.scrub_period_days:g} days")
+    sink.note(f"every fragment is scrubbed at least every {reply.scrub_period_days:g} days")
 
 
 def _row(device: devices_pb2.Device) -> tuple[str, ...]:
     scrub = device.scrub
-    progress = "-" if device.answered else "does not answer"
+    progress = "-" if device.answered else "no response"
     if scrub.running:
         share = scrub.done_bytes / scrub.total_bytes if scrub.total_bytes else 0.0
         progress = f"{share:.0%} of {format_bytes(scrub.total_bytes)}"
@@ -89,9 +96,9 @@ def period(
     sink: Output,
     days: Annotated[
         float,
-        typer.Argument(min=0.0, help="Once in so many days; 0: as the cluster's tier wants."),
+        typer.Argument(min=0.0, help="Days between scrubs; 0 uses the period of the cluster's tier."),
     ],
 ) -> None:
-    """Set within how many days every fragment is read: 7, for the tiers High-Stakes 1 and Hyperscale 3, unless set."""
+    """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier."""
     reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    sink.value(as_document(reply), f"every fragment is read within {reply.days:g} days")
+    sink.value(as_document(reply), f"every fragment is scrubbed at least every {reply.days:g} days")

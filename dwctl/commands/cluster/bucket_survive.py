@@ -22,10 +22,12 @@ def survive(
     client: Client,
     sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
-    goal: Annotated[str, typer.Argument(help="What may be lost: device, node, rack, zone; or none.")],
+    goal: Annotated[
+        str, typer.Argument(help="The failure domain whose loss must be tolerated: device, node, rack, zone or none.")
+    ],
     dry_run: DryRunFlag = False,
 ) -> None:
-    """Set what a bucket must survive the loss of. A goal that this cluster cannot keep is refused."""
+    """Set a bucket's survival goal. A goal that this cluster cannot meet is rejected."""
     request = client.settings_pb.SettingsChangeRequest()
     request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
     change_settings(client, sink, request, dry_run=dry_run)

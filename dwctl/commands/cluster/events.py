@@ -28,31 +28,34 @@ LIMIT_MAX = 300_000
 """No history is longer."""
 PAGE_MAX = 1_000
 _WHAT = Column(name="what", folded_chars=40)
-STALE = "control has no leader that answers: this is one node's copy, and newer events may exist"
+STALE = "the control group has no reachable leader: this is one node's copy, and newer events may exist"
 
 
 def events(
     sink: Output,
-    event: Annotated[str, typer.Argument(help="Show this event with its causes and effects, like e142.")] = "",
-    since: Annotated[str, typer.Option(help="All events from then on, like 2h, 7d or 2026-03-01.")] = "",
-    node: Annotated[str, typer.Option(help="Only about this node.")] = "",
-    device: Annotated[str, typer.Option(help="Only about this device.")] = "",
-    bucket: Annotated[str, typer.Option(help="Only about this bucket.")] = "",
-    job: Annotated[str, typer.Option(help="Only about this job, and what it did.")] = "",
+    event: Annotated[str, typer.Argument(help="Show one event, such as e142, with its causes and effects.")] = "",
+    since: Annotated[str, typer.Option(help="Show all events since this time, such as 2h, 7d or 2026-03-01.")] = "",
+    node: Annotated[str, typer.Option(help="Only events about this node.")] = "",
+    device: Annotated[str, typer.Option(help="Only events about this device.")] = "",
+    bucket: Annotated[str, typer.Option(help="Only events about this bucket.")] = "",
+    job: Annotated[str, typer.Option(help="Only events about this job or caused by it.")] = "",
     shard: Annotated[
-        int | None, typer.Option(min=0, max=GROUP_MAX, help="Only about this shard; 0 is control.")
+        int | None, typer.Option(min=0, max=GROUP_MAX, help="Only events about this shard; 0 is the control group.")
     ] = None,
     kind: Annotated[
-        list[str] | None, typer.Option(help="Only of this kind, like node or node.down; repeatable.")
+        list[str] | None, typer.Option(help="Only events of this kind, such as node or node.down; repeatable.")
     ] = None,
-    warnings: Annotated[bool, typer.Option("--warnings", help="Only what failed or went away.")] = False,
+    warnings: Annotated[bool, typer.Option("--warnings", help="Only warnings, such as failures and outages.")] = False,
     limit: Annotated[
-        int | None, typer.Option(min=0, max=LIMIT_MAX, help=f"The latest so many; {LATEST_DEFAULT} without --since.")
+        int | None,
+        typer.Option(
+            min=0, max=LIMIT_MAX, help=f"Number of recent events to show; {LATEST_DEFAULT} unless --since is set."
+        ),
     ] = None,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing events as they happen.")] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new events as they occur.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show what happened to the cluster, oldest first, and what caused it."""
+    """Show cluster events and their causes, oldest first."""
     named = {"node": node, "device": device, "bucket": bucket, "job": job, "kinds": kind, "warnings": warnings}
     wanted: dict[str, Any] = {name: value for name, value in named.items() if value}
     if shard is not None:
@@ -60,7 +63,11 @@ def events(
     if since:
         wanted["since_unix_ms"] = parse_since(since, now_unix_ms(), code="units.duration")
     if event and (wanted or follow or limit is not None):
-        raise InvalidArgument("dwctl.usage", "one event is shown as it is", hint="leave out the event or the options")
+        raise InvalidArgument(
+            "dwctl.usage",
+            "an event ID cannot be combined with filters, --limit or --follow",
+            hint="omit either the event ID or the options",
+        )
     with admin(context) as client:
         if event:
             _show_chain(client, event, sink)
@@ -71,7 +78,7 @@ def events(
         return
     sink.table(events_table(found.events), as_document(found))
     if found.more:
-        sink.note("there are earlier events: see --since and --limit")
+        sink.note("earlier events are not shown; use --since or --limit")
     if found.stale:
         sink.note(STALE)
 
@@ -122,7 +129,7 @@ def _follow(context: str | None, wanted: dict[str, Any], first: events_pb2.ListE
             request = client.events_pb.ListEventsRequest(after=after, limit=PAGE_MAX, **wanted)
             page = client.ask(client.events.ListEvents, request, seconds=STATUS_SECONDS)
             if _number(page.oldest) > _number(after) + 1:
-                sink.note(f"events before {page.oldest} were forgotten meanwhile")
+                sink.note(f"events before {page.oldest} were pruned before they could be shown")
             _print_each(page.events, sink)
             if page.more:
                 after = page.events[-1].id
@@ -133,7 +140,7 @@ def _follow(context: str | None, wanted: dict[str, Any], first: events_pb2.ListE
 
     _print_each(first.events, sink)
     for found in live_view.follow(lambda: admin(context), print_new, patient=True):
-        now = f"asking other nodes: {found.message}" if isinstance(found, DwError) else STALE if found else ""
+        now = f"trying other nodes: {found.message}" if isinstance(found, DwError) else STALE if found else ""
         if now != trouble:
             sink.note(now or "up to date again")
         trouble = now
@@ -155,12 +162,12 @@ def _show_chain(client: Client, event: str, sink: Output) -> None:
     lines += [f"  about: {first_few(own.about, SUBJECTS_NAMED_MAX)}"] if own.about else []
     if own.cause:
         lost = found.causes[0].cause if found.causes else own.cause
-        lines += ["what led to it:", *([f"  {lost} (not shown, or not kept any more)"] if lost else [])]
+        lines += ["causes:", *([f"  {lost} (not shown, or no longer retained)"] if lost else [])]
         lines += [f"  {event_line(cause)}" for cause in found.causes]
     else:
-        lines.append("no cause is known")
+        lines.append("no known cause")
     if found.effects:
-        lines += ["what followed from it:", *(f"  {event_line(effect)}" for effect in found.effects)]
+        lines += ["effects:", *(f"  {event_line(effect)}" for effect in found.effects)]
         lines += ["  and more"] if found.more_effects else []
     sink.value(as_document(found), "\n".join(lines))
     if found.stale:

@@ -11,9 +11,11 @@ from dwctl.output import Output
 from dwctl.session import Client
 
 app = typer.Typer()
-ReasonOption = Annotated[str, typer.Option(help="Why, for the record.")]
-ReturnFlag = Annotated[bool, typer.Option("--return", help="Take it back: it serves and leads again.")]
-DrainOption = Annotated[str, typer.Option(help="How long load balancers get before clients are refused; default: 10s.")]
+ReasonOption = Annotated[str, typer.Option(help="Reason to record in the history.")]
+ReturnFlag = Annotated[bool, typer.Option("--return", help="Fail back: resume serving clients and leading groups.")]
+DrainOption = Annotated[
+    str, typer.Option(help="Time for load balancers to drain before clients are rejected; default: 10s.")
+]
 
 
 @app.command(epilog="Example: dwctl failover leader 3 --to n2; dwctl failover leader --all-of n1")
@@ -21,12 +23,14 @@ def leader(
     client: Client,
     sink: Output,
     flags: JobFlags,
-    group: Annotated[str, typer.Argument(help="The group: its number, or control.")] = "",
-    all_of: Annotated[str, typer.Option(metavar="NODE", help="Every group that this node leads.")] = "",
-    to: Annotated[str, typer.Option(metavar="NODE", help="The new leader; else the voter that leads fewest.")] = "",
+    group: Annotated[str, typer.Argument(help="Group number, or `control` for the control group.")] = "",
+    all_of: Annotated[str, typer.Option(metavar="NODE", help="Fail over every group that this node leads.")] = "",
+    to: Annotated[
+        str, typer.Option(metavar="NODE", help="The new leader; default: the voter that leads the fewest groups.")
+    ] = "",
     reason: ReasonOption = "",
 ) -> None:
-    """Give a group another leader, or all groups that a node leads, and measure the interruption."""
+    """Move leadership of one group, or of all groups that a node leads. Reports how long service was interrupted."""
     arguments = given(group=group, node=all_of, to=to, reason=reason)
     run_job(client, sink, "failover.leader", arguments, flags)
 
@@ -36,12 +40,12 @@ def node(
     client: Client,
     sink: Output,
     flags: ForcibleJobFlags,
-    node: Annotated[str, typer.Argument(help="Its name or id.")],
+    node: Annotated[str, typer.Argument(help="Node name or ID.")],
     returning: ReturnFlag = False,
     drain: DrainOption = "",
     reason: ReasonOption = "",
 ) -> None:
-    """Make a node ready to be switched off: it hands over what it leads and stops serving clients. No data moves."""
+    """Prepare a node for shutdown. It transfers leadership and stops serving clients. No data is moved."""
     arguments = given(node=node, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
     run_job(client, sink, "failover.node", arguments, flags)
 
@@ -51,11 +55,11 @@ def zone(
     client: Client,
     sink: Output,
     flags: ForcibleJobFlags,
-    zone: Annotated[str, typer.Argument(help="Its name, as in `dwctl topology tree`.")],
+    zone: Annotated[str, typer.Argument(help="Zone name from `dwctl topology tree`.")],
     returning: ReturnFlag = False,
     drain: DrainOption = "",
     reason: ReasonOption = "",
 ) -> None:
-    """Make a zone ready to be switched off, once it is proven that the other zones can carry on without it."""
+    """Prepare a zone for shutdown. First verifies that the other zones can run without it."""
     arguments = given(zone=zone, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
     run_job(client, sink, "failover.zone", arguments, flags)

@@ -19,8 +19,10 @@ if TYPE_CHECKING:
 
 app = typer.Typer(
     name="recover",
-    help="Go on when a majority of a group's voters is gone for good. First `plan`, which changes nothing; then "
-    "`apply` with its hash. Nodes that do not take part are fenced until they are wiped.",
+    help=(
+        "Recover from the permanent loss of a group's quorum. Run `plan` first, which changes nothing, then "
+        "`apply` with the plan's hash. Nodes that do not take part are fenced until they are wiped."
+    ),
     no_args_is_help=True,
 )
 APPLY_SECONDS = 900.0
@@ -34,37 +36,45 @@ AtOption = Annotated[
     list[str] | None,
     typer.Option(
         "--at",
-        help="HOST:PORT where a node may be that changed its address; may be repeated. Those of the context are "
-        "asked in any case.",
+        help=(
+            "HOST:PORT of a node whose address has changed; repeatable. The addresses in the context are always "
+            "tried too."
+        ),
     ),
 ]
 
 
 @app.command(epilog="Example: dwctl cluster recover plan")
 def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> None:
-    """Ask every node that is left what it holds, and say what would be kept, what may be lost, and who is fenced."""
+    """Plan a recovery from the surviving nodes.
+
+    Shows what would be kept, what may be lost, and which nodes would be fenced.
+    """
     with admin(context, at=at or ()) as client:
         request = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
         found = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
     show(found, sink)
     sink.note(
-        "nothing was changed. If the nodes that are gone never come back: "
-        f"dwctl cluster recover apply --hash {found.hash}"
+        "nothing was changed. If the missing nodes are permanently lost, run: dwctl cluster recover apply "
+        f"--hash {found.hash}"
     )
 
 
 @app.command(epilog="Example: dwctl cluster recover apply --hash 3f0c... --dry-run")
 def apply(
     sink: Output,
-    plan_hash: Annotated[str, typer.Option("--hash", help="Of the plan, as `dwctl cluster recover plan` printed it.")],
+    plan_hash: Annotated[str, typer.Option("--hash", help="The plan hash printed by `dwctl cluster recover plan`.")],
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Show the plan of now and whether it is that one.")
+        bool, typer.Option("--dry-run", help="Show the current plan and check that it matches the hash.")
     ] = False,
     at: AtOption = None,
     yes: YesFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Carry a plan out, if nothing changed since. Broken off, it may be made again with the same hash."""
+    """Apply a recovery plan, provided that nothing has changed since.
+
+    If it is interrupted, rerun it with the same hash.
+    """
     with admin(context, at=at or ()) as client:
         if dry_run:
             change = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
@@ -73,37 +83,37 @@ def apply(
             if found.hash != plan_hash:
                 raise Conflict(
                     "recover.stale",
-                    f"the plan of now is {found.hash}, not {plan_hash}",
-                    hint="what the survivors hold has changed since, or the hash is wrong: read the plan shown above",
+                    f"the current plan is {found.hash}, not {plan_hash}",
+                    hint="review the plan above: the state of the surviving nodes has changed, or the hash is wrong",
                 )
             return
-        confirm("give up the voters that are gone, and fence their nodes for good?", yes=yes, name="recover")
+        confirm("Remove the lost voters and permanently fence their nodes?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
         request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_places(client, at))
         with sink.steps() as step:
-            step("asking every node")
+            step("contacting all nodes")
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):
                 step(last.step)
         if last.finished and client.cluster is not None:
             learn(client.cluster, (), recovery_epoch=last.epoch)
     if not last.finished:
-        raise Unavailable("recover.unfinished", "the recovery broke off", hint="make the same call again")
+        raise Unavailable("recover.unfinished", "the recovery was interrupted", hint="rerun the same command")
     groups = len(last.groups)
     sink.value(
         as_document(last),
-        f"recovered: {counted(groups, 'group')} carried on, recovery epoch {epoch_name(last.epoch)}",
+        f"recovered {counted(groups, 'group')}, recovery epoch {epoch_name(last.epoch)}",
     )
     for warning in last.warnings:
         sink.note(f"warning: {warning}")
     sink.note(
-        "next: add nodes (`dwctl node join-token`), or wipe and start the old ones; members and fragments are made up "
-        "by themselves: `dwctl raft status --watch`, `dwctl cluster verify`"
+        "next: add nodes (`dwctl node join-token`), or wipe and restart the old ones; replicas and fragments "
+        "are rebuilt automatically, see `dwctl raft status --watch` and `dwctl cluster verify`"
     )
 
 
 @app.command(epilog="Example: dwctl cluster recover history --json")
 def history(client: Client, sink: Output) -> None:
-    """List the recoveries there were: when, by whom, who survived."""
+    """List past recoveries with their time, operator and surviving nodes."""
     found = client.ask(client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()).recoveries
     columns = (
         "epoch",
@@ -139,9 +149,9 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
     """The plan for people: sentences first, a table of what each survivor holds, what may be lost, the hash."""
     groups, alive = len(found.groups), len(found.alive)
     lines = (
-        f"{counted(groups, 'group')} without a quorum, {alive} with one",
+        f"{counted(groups, 'group')} without quorum, {alive} with quorum",
         f"survivors: {_named(found.nodes)}",
-        f"gone, and fenced until wiped: {_named(found.gone)}",
+        f"lost, and fenced until wiped: {_named(found.gone)}",
     )
     sink.page(lines, [_survivors(found)], as_document(found))
     if sink.as_json:
@@ -156,33 +166,33 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
 def outcome_text(group: consensus_pb2.LostGroup) -> str:
     """What is kept and what may be lost of one group."""
     if not group.chosen:
-        return "no survivor holds its data: nothing of it can be saved"
+        return "no surviving node has its data, so none of it can be recovered"
     name = next((s.name or s.node for s in group.survivors if s.chosen), group.chosen)
-    parts = [f"{name} carries it on, its log ends at {group.kept_index}"]
+    parts = [f"recovers from {name}, whose log ends at {group.kept_index}"]
     unsure = group.kept_index - group.committed_index
     if unsure > 0:
         parts.append(
-            f"entries {group.committed_index + 1}-{group.kept_index} are kept, though no survivor knows whether they "
+            f"entries {group.committed_index + 1}-{group.kept_index} are kept, but it is unknown whether they "
             "were committed"
         )
     if group.committed_index > group.kept_index:
         parts.append(f"entries {group.kept_index + 1}-{group.committed_index} were committed and are LOST")
     if group.losses_possible:
         parts.append(
-            f"what the voters that are gone committed after {max(group.kept_index, group.committed_index)} is lost; "
-            "how much that is cannot be known"
+            f"any entries that the lost voters committed after {max(group.kept_index, group.committed_index)} "
+            "are lost, and their number is unknown"
         )
     else:
-        parts.append("nothing that was acknowledged can be missing: too few voters are gone for that")
+        parts.append("too few voters were lost for any acknowledged write to be missing")
     if group.kind == "audit" and (group.losses_possible or group.committed_index > group.kept_index):
-        parts.append("the numbers of lost audit records are given again, and the trail gets a note of the gap")
+        parts.append("the sequence numbers of lost audit records are reused, and the gap is noted in the audit log")
     dropped = [
-        f"{s.name or s.node} (to {s.last_index} of term {s.last_term})"
+        f"{s.name or s.node} (up to index {s.last_index}, term {s.last_term})"
         for s in group.survivors
         if not s.chosen and (s.last_term, s.last_index) != _end(group) and s.last_index > group.committed_index
     ]
     if dropped:
-        parts.append(f"logs that differ at their ends are given up: {', '.join(dropped)}")
+        parts.append(f"diverging logs are discarded: {', '.join(dropped)}")
     return "; ".join(parts)
 
 
@@ -209,7 +219,7 @@ def _survivors(found: consensus_pb2.RecoveryPlan) -> Table:
     rows = []
     for group in found.groups:
         for s in group.survivors:
-            caveat = ["in doubt about the end of its log"] if s.tail_doubt else []
+            caveat = ["log tail is unverified"] if s.tail_doubt else []
             remarks = "; ".join(([s.unfit] if s.unfit else []) + caveat) or "-"
             row = (str(group.group), s.name or s.node, "yes" if s.chosen else "no", str(s.last_term))
             rows.append((*row, str(s.last_index), str(s.commit_index), str(s.term), s.replica, remarks))

@@ -22,9 +22,9 @@ app = typer.Typer(no_args_is_help=True)
 def tree(
     client: Client,
     sink: Output,
-    down_to: Annotated[str, typer.Option(help="The last level to show: zone, rack, node or device.")] = "device",
+    down_to: Annotated[str, typer.Option(help="The lowest level to show: zone, rack, node or device.")] = "device",
 ) -> None:
-    """Draw the failure domains with their health and fill, and what the loss of each would cost now."""
+    """Show the failure domains with their health and usage. Also shows the impact of losing each domain now."""
     found = client.ask(client.topology.ShowTree, client.topology_pb.ShowTreeRequest(down_to=down_to))
     columns = (
         "domain",
@@ -53,16 +53,16 @@ def tree(
         for line in _notes(found.domains):
             sink.note(line)
     if found.now.unreadable:
-        sink.note(f"already now, blocks of {', '.join(found.now.unreadable)} may be unreadable: `dwctl heal status`")
+        sink.note(f"blocks of {', '.join(found.now.unreadable)} may already be unreadable; see `dwctl heal status`")
     if found.now.groups_stopped:
-        sink.note(f"already now, {_stopped(found.now)} without a quorum: `dwctl raft status`")
+        sink.note(f"already without quorum: {_stopped(found.now)}; see `dwctl raft status`")
     for caveat in found.doubts:
-        sink.note(f"a loss may cost more: {caveat}")
+        sink.note(f"the impact may be greater than shown: {caveat}")
 
 
 @app.command(epilog="Example: dwctl topology goals; dwctl topology goals photos")
 def goals(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="Only this bucket.")] = "") -> None:
-    """Show for each bucket with a survival goal whether it is kept, at risk or not kept, and why."""
+    """Show whether each bucket's survival goal is met, and why."""
     found: list[topology_pb2.GoalInfo] = []
     more = True
     while more:
@@ -74,16 +74,18 @@ def goals(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(he
     columns = ("bucket", "goal", Column(name="state", is_state=True), "reason")
     sink.table(table("survival goals", columns, rows), {"goals": [as_document(one) for one in found]})
     if not found:
-        sink.note("set one with: dwctl bucket survive BUCKET zone")
+        sink.note("to set a goal, run: dwctl bucket survive BUCKET zone")
 
 
 @app.command(epilog="Example: dwctl topology autopilot")
 def autopilot(client: Client, sink: Output) -> None:
-    """Show the nodes that are down, and when autopilot removes each, or why it does not."""
+    """Show down nodes and when autopilot will remove them. If a removal is blocked, shows the reason."""
     found = client.ask(client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest())
     state = f"autopilot removes nodes that stay down for {format_duration(found.grace_seconds)}"
     off = "autopilot is off; turn it on with: dwctl settings set autopilot.enabled on"
-    rows = ((one.name, when(one.down_since_unix_ms), one.waits_for or "nothing: it is next") for one in found.nodes)
+    rows = (
+        (one.name, when(one.down_since_unix_ms), one.waits_for or "nothing (next to be removed)") for one in found.nodes
+    )
     made = table("nodes are down", ("node", Column(name="down since", rank=1), "held back by"), rows)
     sink.page([state if found.enabled else off], [made], as_document(found))
 

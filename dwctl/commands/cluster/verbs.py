@@ -38,11 +38,13 @@ def status(
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     check: Annotated[
         bool,
-        typer.Option("--check", help="Tell health by the exit code: 0 healthy, 1 degraded, 5 unavailable or silent."),
+        typer.Option(
+            "--check", help="Report health in the exit code: 0 healthy, 1 degraded, 5 unavailable or unreachable."
+        ),
     ] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show health, nodes, groups with their leaders, devices, and what is not fully redundant."""
+    """Show cluster health, nodes, groups, devices and degraded data."""
     if watch and sink.on_terminal:
         console = sink.console()
 
@@ -65,12 +67,14 @@ def status(
 @app.command(epilog="Example: dwctl cluster verify --pages")
 def verify(
     sink: Output,
-    pages: Annotated[bool, typer.Option("--pages", help="Read and check every fragment, not only ask for it.")] = False,
+    pages: Annotated[
+        bool, typer.Option("--pages", help="Read and verify every fragment, instead of only checking that it exists.")
+    ] = False,
     context: ContextOption = None,
 ) -> None:
-    """Recount redundancy from the devices; exit 1 unless every fragment that should exist does.
+    """Verify redundancy by checking the devices. Exits 1 if any expected fragment is missing.
 
-    It is a job: a node that goes away meanwhile is replaced, and an interrupt leaves it to end by itself.
+    Runs as a job. If the node that runs it fails, another takes over. The job continues if you interrupt dwctl.
     """
     with admin(context) as client:
         job = start_job(client, sink, "cluster.verify", {"pages": "yes" if pages else "no"})
@@ -80,10 +84,12 @@ def verify(
     found = json.loads(ended.result)
     sink.value(
         found,
-        f"{found['blocks_done']:,} blocks: {found['fragments_found']:,} of {found['fragments_expected']:,} fragments "
-        f"found, {found['fragments_bad']:,} bad\n"
-        f"{found['blocks_degraded']:,} blocks not fully redundant, {found['blocks_unreadable']:,} unreadable, "
-        f"{found['blocks_unknown']:,} not known (a device did not answer)",
+        (
+            f"{found['blocks_done']:,} blocks: {found['fragments_found']:,} of {found['fragments_expected']:,} "
+            f"fragments found, {found['fragments_bad']:,} bad\n{found['blocks_degraded']:,} blocks not fully "
+            f"redundant, {found['blocks_unreadable']:,} unreadable, {found['blocks_unknown']:,} unknown (a device "
+            "did not respond)"
+        ),
     )
     if found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]:
         raise typer.Exit(1)

@@ -21,15 +21,15 @@ EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job
 def wait(
     sink: Output,
     conditions: Annotated[list[str], typer.Argument(metavar="CONDITION...", help=", ".join(FORMS) + ".")],
-    timeout: Annotated[str, typer.Option(help="When to give up, like 30s or 1h; 0s looks once.")] = "10m",
+    timeout: Annotated[str, typer.Option(help="Maximum time to wait, such as 30s or 1h; 0s checks once.")] = "10m",
     context: ContextOption = None,
 ) -> None:
-    """Wait until all conditions hold together. Exits 1 if they do not in time, and 5 if no node answers by then."""
+    """Wait until all conditions are met at the same time. On timeout, exits 1, or 5 if no node responds."""
     looks = {text: parse_condition(text) for text in conditions}
     try:
         _until(context, looks, time.monotonic() + parse_duration(timeout), sink)
     except KeyboardInterrupt:
-        sink.interrupted("stopped waiting", "the cluster goes on as it was; the same command waits again")
+        sink.interrupted("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
         raise
 
 
@@ -42,7 +42,7 @@ def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink
             error = DwError("dwctl.not_yet", f"still waiting for {unmet}", hint="see `dwctl why cluster`")
         else:
             found = {text: one.found for text, one in seen.items()}
-            sink.value({"conditions": found}, "\n".join(f"{text} holds" for text in found))
+            sink.value({"conditions": found}, "\n".join(f"condition met: {text}" for text in found))
             return
         if time.monotonic() >= deadline:
             raise error

@@ -28,8 +28,8 @@ from dwd.base.user_files import read_bytes, read_keys
 
 app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
-ScenarioArgument = Annotated[str, typer.Argument(help="One of those in `dwctl drill list`.")]
-RepoOption = Annotated[str, typer.Option(help="The repository to restore from; needed where there are several.")]
+ScenarioArgument = Annotated[str, typer.Argument(help="Scenario name from `dwctl drill list`.")]
+RepoOption = Annotated[str, typer.Option(help="The repository to restore from; required if there are several.")]
 PolicyOption = Annotated[str, typer.Option(help="The policy whose backups are restored.")]
 OutOption = Annotated[
     list[Path] | None, typer.Option("--out", help="Write the signed report to a .json, .html or .pdf file; repeatable.")
@@ -53,18 +53,18 @@ class Switch(StrEnum):
 class Conditions:
     """What a drill acts on, and the limits that it must keep."""
 
-    node: Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch one.")] = ""
+    node: Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch node.")] = ""
     region: Annotated[
         str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")
     ] = ""
-    rto: Annotated[str, typer.Option(help="The longest recovery that passes, like 15m.")] = ""
-    rpo: Annotated[str, typer.Option(help="The longest span of lost writes that passes, like 30s.")] = ""
-    timeout: Annotated[str, typer.Option(help="When the drill is given up, like 2h.")] = ""
+    rto: Annotated[str, typer.Option(help="Maximum recovery time for the drill to pass, such as 15m.")] = ""
+    rpo: Annotated[str, typer.Option(help="Maximum window of lost writes for the drill to pass, such as 30s.")] = ""
+    timeout: Annotated[str, typer.Option(help="Abort the drill after this time, such as 2h.")] = ""
 
 
 @app.command("list", epilog="Example: dwctl drill list")
 def list_(client: Client, sink: Output) -> None:
-    """List the scenarios with their newest results and their schedules."""
+    """List drill scenarios with their latest results and schedules."""
     found = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
     columns = ("scenario", *_RUN_COLUMNS, Column(name="next", rank=3), Column(name="does", rank=4))
     never = ("-",) * len(_RUN_COLUMNS)
@@ -74,7 +74,7 @@ def list_(client: Client, sink: Output) -> None:
     )
     sink.table(table("drills", columns, rows), found)
     for line in (
-        *(f"{one['name']} was not started when due: {one['trouble']}" for one in found["scenarios"] if one["trouble"]),
+        *(f"{one['name']} did not start on schedule: {one['trouble']}" for one in found["scenarios"] if one["trouble"]),
         *(f"running: {job}" for job in found["running"]),
         *(f"injected: {what}" for what in found["injected"]),
         _canaries(found["canaries"]),
@@ -90,19 +90,27 @@ def run(
     scenario: ScenarioArgument,
     repo: RepoOption = "",
     policy: PolicyOption = "",
-    at: Annotated[str, typer.Option(help="point-in-time: the moment; default: the newest that is archived.")] = "",
-    identity: Annotated[Path | None, typer.Option(help="key-loss: the file of the escrow identity.")] = None,
+    at: Annotated[
+        str, typer.Option(help="point-in-time: the time to restore; default: the latest archived time.")
+    ] = "",
+    identity: Annotated[Path | None, typer.Option(help="key-loss: the escrow identity file.")] = None,
     conditions: Conditions = Conditions(),
     out: OutOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Run a drill and print its report; exit 1 unless it passes. Only --node and --region act on the real cluster."""
+    """Run a drill and print its report. Exits 1 unless it passes. Only --node and --region affect the real cluster."""
     arguments = given(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
     arguments = job_arguments(KIND, arguments, sink)
     if not flags.dry_run and (scenario == "key-loss") != (identity is not None):
-        raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
+        raise InvalidArgument(
+            "drill.arguments", "--identity FILE is required for key-loss and not allowed for other scenarios"
+        )
     if out and not flags.wait:
-        raise InvalidArgument("drill.arguments", "--out needs the drill's end", hint="use `dwctl drill report` later")
+        raise InvalidArgument(
+            "drill.arguments",
+            "--out cannot be used with --no-wait",
+            hint="run `dwctl drill report` after the drill finishes",
+        )
     files = _files(out)
     with blaming(str(identity), code="drill.file"):
         secret = read_keys(identity, required=True) if identity else None
@@ -110,7 +118,7 @@ def run(
         if flags.dry_run:
             run_job(client, sink, KIND, arguments, flags)
             return
-        agreed = _agree(client, sink, arguments, "go on?", yes=flags.yes, force=flags.force)
+        agreed = _agree(client, sink, arguments, "continue?", yes=flags.yes, force=flags.force)
         job = start_job(client, sink, KIND, arguments, force=flags.force, agreed="" if flags.yes else agreed)
         if secret is not None:
             request = client.drills_pb.LendDrillIdentityRequest(job=job, identity=secret)
@@ -129,21 +137,21 @@ def schedule(
     client: Client,
     sink: Output,
     scenario: ScenarioArgument,
-    cron: Annotated[str, typer.Argument(help="daily, weekly, monthly, five fields of cron, or off.")],
+    cron: Annotated[str, typer.Argument(help="daily, weekly, monthly, a five-field cron expression, or off.")],
     zone: Annotated[str, typer.Option(help="The time zone.")] = "UTC",
-    window: Annotated[str, typer.Option(help="Leave out a run that cannot begin so soon.")] = "2h",
+    window: Annotated[str, typer.Option(help="Skip a run that cannot start within this time.")] = "2h",
     repo: RepoOption = "",
     policy: PolicyOption = "",
     conditions: Conditions = Conditions(),
     yes: YesFlag = False,
 ) -> None:
-    """Have a scenario run by the clock. The safety checks are made anew before each run."""
+    """Run a drill on a schedule. The safety checks are repeated before each run."""
     arguments = given(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
     arguments = job_arguments(KIND, arguments, sink)
     request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
     if cron != "off":
         request.cron, request.window_seconds = cron, _bounded(window)
-        _agree(client, sink, arguments, "run it unattended?", yes=yes, force=False)
+        _agree(client, sink, arguments, "run this drill unattended?", yes=yes, force=False)
     found = client.change(client.drills.ScheduleDrill, request)
     text = f"runs next at {when(found.due_unix_ms)}" if found.cron else "is not scheduled"
     sink.value(as_document(found), f"{scenario} {text}")
@@ -152,11 +160,11 @@ def schedule(
 @app.command(epilog="Example: dwctl drill report j142 --out j142.pdf")
 def report(
     sink: Output,
-    drill: Annotated[str, typer.Argument(help="A drill's job, or a scenario for its newest report.")],
+    drill: Annotated[str, typer.Argument(help="A drill job, or a scenario name for its latest report.")],
     out: OutOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Show a report, and write it as signed files."""
+    """Show a drill report, or write it to signed files."""
     with admin(context) as client:
         _show(client, sink, drill, _files(out))
 
@@ -165,19 +173,19 @@ def report(
 def check(
     sink: Output,
     file: Annotated[Path, typer.Argument(help="A report in any format.")],
-    signer: Annotated[str, typer.Option(help="The key that `dwctl drill list` shows. Never take it from the report.")],
+    signer: Annotated[str, typer.Option(help="The signer key from `dwctl drill list`. Never take it from the report.")],
 ) -> None:
-    """Check the signature of a report. No cluster is needed."""
+    """Verify the signature of a report. No cluster is needed."""
     from dwd.base.signatures import is_signed
 
     if not re.fullmatch("[0-9a-fA-F]{64}", signer):
-        raise InvalidArgument("drill.signer", "a signer has 64 hex digits", hint="see `dwctl drill list`")
+        raise InvalidArgument("drill.signer", "--signer must be 64 hexadecimal digits", hint="see `dwctl drill list`")
     with blaming(file, code="drill.file"):
         content = read_bytes(file)
     if not is_signed(bytes.fromhex(signer), *signature_of(content)):
-        message = f"{file} was altered, or another key signed it"
-        raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`")
-    sink.value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
+        message = f"{file} was altered or signed with a different key"
+        raise Corrupt("drill.signature", message, hint="download it again with `dwctl drill report`")
+    sink.value({"file": str(file), "signer": signer}, f"intact: {file} is signed by the specified key")
 
 
 @app.command(epilog="Example: dwctl drill compare full-restore --last 5")
@@ -185,9 +193,9 @@ def compare(
     client: Client,
     sink: Output,
     scenario: ScenarioArgument,
-    last: Annotated[int, typer.Option(min=1, help="How many runs are shown.")] = 12,
+    last: Annotated[int, typer.Option(min=1, help="Number of runs to show.")] = 12,
 ) -> None:
-    """Compare the runs of a scenario. Each RTO is held against the one before it on the same kind of cluster."""
+    """Compare the runs of a scenario. Each RTO is compared with the previous run on the same kind of cluster."""
     found = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
     runs = [as_document(one) for one in found.scenarios[0].runs]
     earlier: dict[tuple[bool, str], float] = {}
@@ -203,20 +211,25 @@ def compare(
 @app.command(epilog="Example: dwctl drill stop --all")
 def stop(
     sink: Output,
-    drill: Annotated[str, typer.Argument(help="A drill's job.")] = "",
+    drill: Annotated[str, typer.Argument(help="The job ID of the drill.")] = "",
     everything: Annotated[bool, typer.Option("--all", help="Stop every drill.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Stop drills and undo what they injected, without a question; exit 6 while something is still being undone."""
+    """Stop drills and revert their injected faults.
+
+    There is no confirmation prompt. Exits 6 if a fault is still being reverted.
+    """
     if bool(drill) == everything:
-        raise InvalidArgument("drill.arguments", "name a drill, or say --all", hint="see `dwctl drill list`")
+        raise InvalidArgument("drill.arguments", "specify either a drill or --all", hint="see `dwctl drill list`")
     with admin(context) as client:
         found = client.change(client.drills.StopDrills, client.drills_pb.StopDrillsRequest(job=drill))
     if found.injected:
-        message = f"stopped, but this is still being undone: {'; '.join(found.injected)}"
-        raise OutcomeUnknown("drill.undoing", message, hint="it goes on by itself: `dwctl drill list`")
-    text = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill runs"
-    sink.value(as_document(found), f"{text}; nothing injected stays")
+        message = f"stopped, but still reverting: {'; '.join(found.injected)}"
+        raise OutcomeUnknown(
+            "drill.undoing", message, hint="cleanup continues in the background; see `dwctl drill list`"
+        )
+    text = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill is running"
+    sink.value(as_document(found), f"{text}; no injected faults remain")
 
 
 @app.command(epilog="Example: dwctl drill canary on --every 10s")
@@ -224,9 +237,14 @@ def canary(
     client: Client,
     sink: Output,
     switch: Annotated[Switch, typer.Argument(help="on or off.")],
-    every: Annotated[str, typer.Option(help="The time between writes; an RPO is as exact as this.")] = "10s",
+    every: Annotated[
+        str, typer.Option(help="Interval between writes. This is also the precision of the measured RPO.")
+    ] = "10s",
 ) -> None:
-    """Write objects of known content to the bucket dwd-canary, continuously. Restores are judged by them."""
+    """Turn canary writes on or off.
+
+    Objects with known content are written continuously to the bucket dwd-canary, and are used to verify restores.
+    """
     request = client.drills_pb.SetCanariesRequest(every_seconds=_bounded(every) if switch is Switch.ON else 0)
     found = as_document(client.change(client.drills.SetCanaries, request))
     sink.value(found, _canaries(found))
@@ -254,7 +272,7 @@ def _show(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -
         try:
             path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=found.job, format=form)).content)
         except OSError as error:
-            hint = f"name another: `dwctl drill report {found.job} --out FILE`"
+            hint = f"choose another file: `dwctl drill report {found.job} --out FILE`"
             raise InvalidArgument("drill.file", f"cannot write {path}: {error.strerror}", hint=hint) from error
         sink.note(f"wrote {path}")
 
@@ -281,7 +299,7 @@ def _row(one: Mapping[str, Any]) -> tuple[str, ...]:
 def _canaries(found: Mapping[str, Any]) -> str:
     if not found["every_seconds"]:
         return "canaries are off"
-    late = f"; OVERDUE since {when(found['last_unix_ms'])}: see `dwctl worker list`" if found["overdue"] else ""
+    late = f"; OVERDUE since {when(found['last_unix_ms'])}, see `dwctl worker list`" if found["overdue"] else ""
     return f"a canary is written every {_span(found['every_seconds'])}; {found['written']:,} so far{late}"
 
 
@@ -296,5 +314,5 @@ def _bounded(duration: str) -> int:
 def _files(paths: list[Path] | None) -> dict[Path, str]:
     files = {path: path.suffix[1:].lower() for path in paths or ()}
     if not set(files.values()) <= FORMS.keys():
-        raise InvalidArgument("drill.format", "the name of a report ends in .json, .html or .pdf")
+        raise InvalidArgument("drill.format", "the report file name must end in .json, .html or .pdf")
     return files

@@ -23,18 +23,20 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
-BookArgument = Annotated[str, typer.Argument(help="The name of a shipped runbook, or a YAML file.")]
-PairsArgument = Annotated[list[str] | None, typer.Argument(help="Its parameters, each as NAME=VALUE.")]
-RunArgument = Annotated[str, typer.Argument(help="The run's job, like j142.")]
-StepOption = Annotated[str, typer.Option(help="Which step, where several wait.")]
-SecretOption = Annotated[list[str] | None, typer.Option(help="A secret parameter as NAME=FILE; - is standard input.")]
+BookArgument = Annotated[str, typer.Argument(help="The name of a built-in runbook, or a YAML file.")]
+PairsArgument = Annotated[list[str] | None, typer.Argument(help="Parameters, each as NAME=VALUE.")]
+RunArgument = Annotated[str, typer.Argument(help="The run's job ID, such as j142.")]
+StepOption = Annotated[str, typer.Option(help="The step, if several are waiting.")]
+SecretOption = Annotated[
+    list[str] | None, typer.Option(help="A secret parameter as NAME=FILE; - reads standard input.")
+]
 ScriptsFlag = Annotated[bool, typer.Option("--allow-scripts", help="Run the runbook's scripts on this machine.")]
 REHEARSE_SECONDS = 150.0
 
 
 @app.command("list", epilog="Example: dwctl runbook list")
 def list_(client: Client, sink: Output) -> None:
-    """List the runbooks that are shipped."""
+    """List the built-in runbooks."""
     found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
     rows = [(one.name, one.summary, " ".join(p.name for p in one.parameters if p.required)) for one in found.runbooks]
     sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
@@ -44,10 +46,10 @@ def list_(client: Client, sink: Output) -> None:
 def show(
     sink: Output,
     runbook: BookArgument,
-    source: Annotated[bool, typer.Option("--source", help="Print its YAML.")] = False,
+    source: Annotated[bool, typer.Option("--source", help="Print the runbook's YAML.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show what a runbook is for, its parameters and its steps."""
+    """Show a runbook's purpose, parameters and steps."""
     found = _linted(runbook, context, sink)
     if source or sink.as_json:
         sink.value(as_document(found), found.source.rstrip())
@@ -72,10 +74,13 @@ def lint(
     sink: Output,
     runbook: BookArgument,
     context: Annotated[
-        str | None, typer.Option(help="Have this cluster check it, by the verbs of its release.")
+        str | None, typer.Option(help="Validate on this cluster, against the commands of its release.")
     ] = None,
 ) -> None:
-    """Check a runbook; that needs no cluster. Prints each problem with its line, and exits 2 with any."""
+    """Validate a runbook.
+
+    No cluster is needed. Prints each problem with its line number, and exits 2 if there are any.
+    """
     sink.value(as_document(_linted(runbook, context, sink, here=not context)), f"{runbook}: no problems")
 
 
@@ -85,13 +90,18 @@ def run(
     runbook: BookArgument,
     parameters: PairsArgument = None,
     secret: SecretOption = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Make all checks and plans; change nothing.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Run all checks and plans without changing anything.")
+    ] = False,
     allow_scripts: ScriptsFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
     context: ContextOption = None,
 ) -> None:
-    """Run a runbook with your rights. Without --yes its dry run is shown first. `dwctl job cancel` undoes a run."""
+    """Run a runbook with your permissions.
+
+    A dry run is shown first unless you pass --yes. Use `dwctl job cancel` to undo a run.
+    """
     with admin(context) as client:
         order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
         if dry_run or not yes:
@@ -108,7 +118,7 @@ def run(
         Follower(started.job, context, sink, scripts=allow_scripts).follow()
     else:
         sink.value(page.document(started), started.job)
-        sink.note(f"it goes on by itself; see `dwctl runbook status {started.job} --follow`")
+        sink.note(f"the run continues in the background; see `dwctl runbook status {started.job} --follow`")
 
 
 @app.command("test", epilog="Example: dwctl runbook test ours.yaml bucket=photos --answer severity=low")
@@ -117,12 +127,15 @@ def try_out(
     runbook: BookArgument,
     parameters: PairsArgument = None,
     secret: SecretOption = None,
-    answer: Annotated[list[str] | None, typer.Option(help="What to answer to a question, as STEP=TEXT.")] = None,
-    nodes: Annotated[int, typer.Option(min=1, help="How many daemons, in each region.")] = 1,
-    regions: Annotated[str, typer.Option(help="The regions of a federation: names (eu,us), or how many.")] = "1",
+    answer: Annotated[list[str] | None, typer.Option(help="Answer to a step's question, as STEP=TEXT.")] = None,
+    nodes: Annotated[int, typer.Option(min=1, help="Number of nodes in each region.")] = 1,
+    regions: Annotated[str, typer.Option(help="Regions of the test federation: names (eu,us) or a count.")] = "1",
     allow_scripts: ScriptsFlag = False,
 ) -> None:
-    """Run a runbook on a new, empty development cluster, which is removed afterwards. Approvals are given for you."""
+    """Test a runbook on a temporary, empty development cluster.
+
+    Steps are approved automatically, and the cluster is removed afterwards.
+    """
     _linted(runbook, None, sink, here=True)
     sink.note("starting a scratch cluster")
     with trial(nodes=nodes, regions=regions, answers=_pairs(answer)) as scratch:
@@ -138,22 +151,22 @@ def approve(
     sink: Output,
     job: RunArgument,
     step: StepOption = "",
-    refuse: Annotated[bool, typer.Option("--refuse", help="Say no: the step fails.")] = False,
-    comment: Annotated[str, typer.Option(help="Why, for the record.")] = "",
+    refuse: Annotated[bool, typer.Option("--refuse", help="Reject the step, which makes it fail.")] = False,
+    comment: Annotated[str, typer.Option(help="Comment to record with the decision.")] = "",
     yes: YesFlag = False,
 ) -> None:
-    """Approve a step of a run that somebody else started."""
+    """Approve a step of a run that another person started."""
     if not yes:
         seen = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
         waiting = [one.step for one in seen.steps if one.wants == "approval"]
         if not (step := step or next(iter(waiting), "")):
-            raise SafetyRefused("runbook.not_waiting", f"{job} waits for no approval")
+            raise SafetyRefused("runbook.not_waiting", f"{job} is not waiting for approval")
         if not sink.as_json:
-            _show(seen, sink, f"`dwctl runbook status {job} --source` shows what follows")
-    confirm(f"{'Refuse' if refuse else 'Approve'} {step} of {job}?", yes=yes)
+            _show(seen, sink, f"to see the next steps, run `dwctl runbook status {job} --source`")
+    confirm(f"{'Reject' if refuse else 'Approve'} {step} of {job}?", yes=yes)
     word = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
     found = client.change(client.runbooks.ApproveRunbookStep, word)
-    sink.value(as_document(found), f"you {'refused' if refuse else 'approved'} {found.step}\n{found.next}".strip())
+    sink.value(as_document(found), f"{'rejected' if refuse else 'approved'} {found.step}\n{found.next}".strip())
 
 
 @app.command(epilog="Example: dwctl runbook answer j142 high")
@@ -161,25 +174,29 @@ def answer(
     client: Client,
     sink: Output,
     job: RunArgument,
-    text: Annotated[str, typer.Argument(help="The answer. For a step in doubt: done, again or fail.")],
+    text: Annotated[
+        str, typer.Argument(help="The answer. For an interrupted step with an unknown outcome: done, again or fail.")
+    ],
     step: StepOption = "",
 ) -> None:
-    """Answer the question of a run, or say what became of a step that was interrupted."""
+    """Answer a run's question, or report the outcome of an interrupted step."""
     word = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
     found = client.change(client.runbooks.AnswerRunbookStep, word)
-    sink.value(as_document(found), f"{found.step} is answered")
+    sink.value(as_document(found), f"answered {found.step}")
 
 
 @app.command(epilog="Example: dwctl runbook status j142 --follow")
 def status(
     sink: Output,
     job: RunArgument,
-    follow: Annotated[bool, typer.Option("--follow", help="Stay until it ends, and exit as `run` does.")] = False,
-    source: Annotated[bool, typer.Option("--source", help="Print the YAML that it runs.")] = False,
+    follow: Annotated[
+        bool, typer.Option("--follow", help="Wait until the run finishes, and exit with the same code as `run`.")
+    ] = False,
+    source: Annotated[bool, typer.Option("--source", help="Print the YAML of the run.")] = False,
     allow_scripts: ScriptsFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Show the steps of a run, and what it waits for. --json has the input and output of each."""
+    """Show a run's steps and what it is waiting for. Pass --json to include the input and output of each step."""
     if follow:
         Follower(job, context, sink, scripts=allow_scripts).follow()
         return
@@ -195,7 +212,7 @@ def status(
 def history(
     client: Client, sink: Output, runbook: Annotated[str, typer.Argument(help="Only the runs of this runbook.")] = ""
 ) -> None:
-    """List the latest runs, the newest first."""
+    """List recent runs, newest first."""
     found = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
     columns = (
         *("run", "runbook", Column(name="state", is_state=True), "began", Column(name="took", is_number=True)),
@@ -218,7 +235,7 @@ def _show(found: pb.RunbookRun, sink: Output, last: str) -> None:
 
 
 def _dry_run_summary(found: pb.RunbookRun) -> str:
-    words = {"done": "checked", "planned": "planned", "unsure": "known only in a real run", "failed": "FAILED"}
+    words = {"done": "checked", "planned": "planned", "unsure": "unknown until a real run", "failed": "FAILED"}
     states = [step.state for step in found.steps]
     counts = ", ".join(f"{states.count(state)} {word}" for state, word in words.items() if state in states)
     return f"nothing was changed; steps: {counts or 'all skipped'}"
@@ -268,5 +285,5 @@ def _secret(name: str, file: str) -> str:
 def _pairs(words: list[str] | None) -> dict[str, str]:
     found = dict(word.split("=", 1) for word in words or () if "=" in word)
     if len(found) != len(words or ()):
-        raise InvalidArgument("runbook.parameter", "say each as NAME=VALUE, and each name once")
+        raise InvalidArgument("runbook.parameter", "expected NAME=VALUE pairs with unique names")
     return found

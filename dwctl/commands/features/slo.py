@@ -23,14 +23,15 @@ app = typer.Typer(no_args_is_help=True)
 REPORT_SECONDS = 60.0
 FORMATS = {".md": "markdown", ".html": "html", ".pdf": "pdf"}
 MonthOption = Annotated[
-    str, typer.Option(help="A calendar month in place of the last 30 days: like 2026-11, this or last.")
+    str,
+    typer.Option(help="Use a calendar month instead of the last 30 days: `this`, `last` or a month such as 2026-11."),
 ]
 _BURN_RANKS = {"5m": 0, "30m": 6, "1h": 1, "6h": 4, "3d": 5}
 
 
 @app.command(epilog="Example: dwctl slo status; dwctl slo status --month last")
 def status(client: Client, sink: Output, month: MonthOption = "") -> None:
-    """Show how much of each error budget is left, and how fast it burns."""
+    """Show the remaining error budget and burn rate of each objective."""
     found = client.ask(client.slos.GetSloStatus, client.slos_pb.GetSloStatusRequest(month=month))
     columns: tuple[str | Column, ...] = (
         "objective",
@@ -50,10 +51,10 @@ def status(client: Client, sink: Output, month: MonthOption = "") -> None:
 def explain(
     client: Client,
     sink: Output,
-    objective: Annotated[str, typer.Argument(help="One of those in `dwctl slo list`.")],
+    objective: Annotated[str, typer.Argument(help="Objective name from `dwctl slo list`.")],
     month: MonthOption = "",
 ) -> None:
-    """Show what consumed an error budget: nodes, buckets, error codes, and the events beside them."""
+    """Show what consumed an error budget: nodes, buckets, error codes and related events."""
     request = client.slos_pb.ExplainObjectiveRequest(name=objective, month=month)
     found = client.ask(client.slos.ExplainObjective, request)
     consumers, episodes = _consumers_table(found), _episodes_table(found)
@@ -65,7 +66,7 @@ def explain(
 
 @app.command("list", epilog="Example: dwctl slo list")
 def list_(client: Client, sink: Output) -> None:
-    """List the objectives: those of the tier, and those that were applied."""
+    """List the tier's objectives and the custom objectives."""
     found = client.ask(client.slos.ListObjectives, client.slos_pb.ListObjectivesRequest())
     rows = ((one.name, one.source, one.promise) for one in found.objectives)
     sink.table(table("objectives", ("objective", "from", "promise"), rows), as_document(found))
@@ -75,17 +76,24 @@ def list_(client: Client, sink: Output) -> None:
 def apply(
     client: Client,
     sink: Output,
-    file: Annotated[Path, typer.Argument(help="Objectives in OpenSLO form. An empty file leaves those of the tier.")],
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what would change, and change nothing.")] = False,
+    file: Annotated[
+        Path, typer.Argument(help="Objectives in OpenSLO format. An empty file leaves only the tier's objectives.")
+    ],
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would change, without changing anything.")
+    ] = False,
 ) -> None:
-    """Replace the applied objectives with those of a file. One of the same name overrides the tier's."""
+    """Replace the custom objectives with those in a file.
+
+    A custom objective overrides a tier objective of the same name.
+    """
     with blaming(file, code="slo.file"):
         source = read_text(file)
     request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
     found = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
     changes = {"add": found.added, "change": found.changed, "remove": found.removed}
     lines = [f"{verb} {one.name}: {one.promise}" for verb, some in changes.items() for one in some]
-    verdict = "nothing changes" if not lines else "nothing was changed: this is a dry run" if dry_run else "applied"
+    verdict = "no changes" if not lines else "dry run: nothing was changed" if dry_run else "applied"
     sink.value(as_document(found), "\n".join([*lines, verdict]))
 
 
@@ -93,16 +101,19 @@ def apply(
 def report(
     client: Client,
     sink: Output,
-    month: Annotated[str, typer.Option(help="Like 2026-11, this or last.")] = "this",
+    month: Annotated[str, typer.Option(help="`this`, `last` or a month such as 2026-11.")] = "this",
     out: Annotated[
-        list[Path] | None, typer.Option("--out", help="Write it to a .md, .html or .pdf file instead; repeatable.")
+        list[Path] | None,
+        typer.Option("--out", help="Write the report to a .md, .html or .pdf file instead; repeatable."),
     ] = None,
-    stored: Annotated[bool, typer.Option("--list", help="List the months whose reports are stored.")] = False,
+    stored: Annotated[bool, typer.Option("--list", help="List the months that have a stored report.")] = False,
 ) -> None:
-    """Show the report of a calendar month as Markdown, or write it as PDF, HTML or Markdown."""
+    """Show or export the SLO report for a calendar month. Prints Markdown, or writes a PDF, HTML or Markdown file."""
     files = out or []
     if any(path.suffix.lower() not in FORMATS for path in files):
-        raise InvalidArgument("slo.format", "the name of a report ends in .md, .html or .pdf", hint="rename the file")
+        raise InvalidArgument(
+            "slo.format", "the report file name must end in .md, .html or .pdf", hint="rename the file"
+        )
     if stored:
         months = client.ask(client.slos.ListSloReports, client.slos_pb.ListSloReportsRequest())
         sink.table(table("reports", ("month",), ((one,) for one in months.months)), as_document(months))
@@ -120,10 +131,10 @@ def report(
     text = found.content.decode(errors="replace").rstrip()
     document = {"month": found.month, "final": found.final, "markdown": text, "files": [str(path) for path in files]}
     if files or sink.as_json:
-        sink.value(document, "\n".join(f"wrote the report of {found.month} to {path}" for path in files))
+        sink.value(document, "\n".join(f"wrote the report for {found.month} to {path}" for path in files))
     else:
         print_exact(text)  # a table of Markdown does not survive broken lines
-        sink.note(f"this is Markdown; for a PDF: dwctl slo report --month {found.month} --out slo.pdf")
+        sink.note(f"this output is Markdown; for a PDF, run: dwctl slo report --month {found.month} --out slo.pdf")
 
 
 def _status_row(one: pb.ObjectiveStanding) -> tuple[str, ...]:
@@ -149,9 +160,9 @@ def _explanation_lines(found: pb.ObjectiveExplanation) -> Iterator[str]:
         minutes = f"{one.minutes_left:.2f} of {one.budget_minutes:.2f} minutes, " * one.HasField("minutes_left")
         yield f"budget left: {minutes}{_percent(one.budget_left, 1)}"
     else:
-        yield f"no data: nothing was counted {over}"
+        yield f"no data was recorded {over}"
     if rates := [f"{_rate(burn.rate)} over {burn.window}" for burn in one.burn if burn.HasField("rate")]:
-        yield f"burn: {', '.join(rates)}"
+        yield f"burn rate: {', '.join(rates)}"
     if one.excluded_total:
         yield f"excluded: {_bad_of(one.excluded_bad, one.excluded_total, unit)}"
 
@@ -211,4 +222,6 @@ def _write(path: Path, content: bytes) -> None:
     try:
         path.write_bytes(content)
     except OSError as error:
-        raise InvalidArgument("slo.file", f"cannot write {path}: {error.strerror}", hint="name another file") from error
+        raise InvalidArgument(
+            "slo.file", f"cannot write {path}: {error.strerror}", hint="choose another file"
+        ) from error

@@ -18,18 +18,18 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
 app = typer.Typer(no_args_is_help=True)
-JobArgument = Annotated[str, typer.Argument(help="The job, as `dwctl job list` names it: j142.")]
+JobArgument = Annotated[str, typer.Argument(help="Job ID from `dwctl job list`, such as j142.")]
 
 
 @app.command("list", epilog="Example: dwctl job list --all")
 def list_(
     client: Client,
     sink: Output,
-    everything: Annotated[bool, typer.Option("--all", "-a", help="Those that ended too.")] = False,
-    kind: Annotated[str, typer.Option(help="Only this kind, as node.drain.")] = "",
-    limit: Annotated[int, typer.Option(min=1, max=100, help="Show so many at most, the newest first.")] = 50,
+    everything: Annotated[bool, typer.Option("--all", "-a", help="Include finished jobs.")] = False,
+    kind: Annotated[str, typer.Option(help="Only jobs of this kind, such as node.drain.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=100, help="Maximum number of jobs to show, newest first.")] = 50,
 ) -> None:
-    """List the jobs that are not over."""
+    """List active jobs."""
     request = client.jobs_pb.ListJobsRequest(over=everything, kind=kind, limit=limit)
     found = client.ask(client.jobs.ListJobs, request)
     columns = (
@@ -59,9 +59,9 @@ def list_(
     ]
     sink.table(table("jobs", columns, rows), as_document(found))
     if not found.jobs and not everything:
-        sink.note("no such job is going on; `dwctl job list --all` shows those that ended")
+        sink.note("no matching active jobs; run `dwctl job list --all` to include finished jobs")
     if found.more:
-        sink.note("there are more: say --limit")
+        sink.note("more jobs exist; raise --limit")
 
 
 @app.command(epilog="Example: dwctl job start cluster.verify pages=yes --no-wait")
@@ -70,18 +70,22 @@ def start(
     sink: Output,
     flags: ForcibleJobFlags,
     kind: Annotated[str, typer.Argument(help="The kind of job.")],
-    arguments: Annotated[list[str] | None, typer.Argument(metavar="[NAME=VALUE]...", help="Its arguments.")] = None,
+    arguments: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME=VALUE]...", help="The job's arguments.")
+    ] = None,
 ) -> None:
-    """Start a job of any kind. Most kinds have a verb of their own, which says more."""
+    """Start a job of any kind. Most kinds have a dedicated command with more detailed help."""
     given = dict(pair.partition("=")[::2] for pair in arguments or ())
     if any("=" not in pair for pair in arguments or ()):
-        raise InvalidArgument("dwctl.arguments", "arguments look like NAME=VALUE", hint="see `dwctl job start --help`")
+        raise InvalidArgument(
+            "dwctl.arguments", "arguments must have the form NAME=VALUE", hint="see `dwctl job start --help`"
+        )
     run_job(client, sink, kind, given, flags)
 
 
 @app.command(epilog="Example: dwctl job show j142")
 def show(client: Client, sink: Output, job: JobArgument) -> None:
-    """Show a job: its plan, how far it is, what it waits for, what it came to."""
+    """Show a job's plan, progress, blockers and result."""
     found = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
     sink.value(as_document(found), "\n".join(lines(found)))
 
@@ -100,7 +104,7 @@ def lines(job: jobs_pb2.JobInfo) -> list[str]:
         ("error", f"{job.error} ({job.error_code})" if job.error else ""),
         ("node", job.runner_name),
         ("attempts", str(job.attempts)),
-        ("asked by", job.asked_by),
+        ("requester", job.asked_by),
         ("created", f"{format_duration(ago(job, job.created_unix_ms))} ago"),
         ("changed", f"{format_duration(ago(job, job.updated_unix_ms))} ago"),
     )
@@ -111,12 +115,12 @@ def mark(job: jobs_pb2.JobInfo, at: int) -> str:
     """A step and whether it is done."""
     if job.state == "done" or at < job.step:
         return f"{job.steps[at]} (done)"
-    return f"{job.steps[at]} (now)" if at == job.step and not job.over else job.steps[at]
+    return f"{job.steps[at]} (current)" if at == job.step and not job.over else job.steps[at]
 
 
 @app.command(epilog="Example: dwctl job watch j142")
 def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None:
-    """Follow a job to its end; exits as the verb that started it would have."""
+    """Follow a job until it finishes. Exits with the same code as the command that started it would."""
     with admin(context) as client:
         ended = follow_job(client, sink, job)
     concluded(ended, sink)
@@ -124,21 +128,21 @@ def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None
 
 @app.command(epilog="Example: dwctl job cancel j142 --yes")
 def cancel(client: Client, sink: Output, job: JobArgument, yes: YesFlag = False) -> None:
-    """End a job early. What it did stays done, but for what must not stay half-way."""
-    confirm(f"cancel {job}?", yes=yes)
+    """Cancel a job. Completed work is kept, except for changes that cannot be left half done."""
+    confirm(f"Cancel job {job}?", yes=yes)
     _set(client, sink, job, "CANCEL", "is being cancelled")
 
 
 @app.command(epilog="Example: dwctl job pause j142")
 def pause(client: Client, sink: Output, job: JobArgument) -> None:
-    """Have a job rest where it is."""
+    """Pause a job."""
     _set(client, sink, job, "PAUSE", "is paused")
 
 
 @app.command(epilog="Example: dwctl job resume j142")
 def resume(client: Client, sink: Output, job: JobArgument) -> None:
-    """Have a paused job go on."""
-    _set(client, sink, job, "RESUME", "goes on")
+    """Resume a paused job."""
+    _set(client, sink, job, "RESUME", "is resumed")
 
 
 def _set(client: Client, sink: Output, job: str, action: str, done: str) -> None:

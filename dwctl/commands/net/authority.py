@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(
-    name="authority", help="The authority that signs all certificates: show, rotate, drop.", no_args_is_help=True
+    name="authority", help="Manage the cluster's certificate authority (CA): show, rotate, drop.", no_args_is_help=True
 )
 WithinOption = Annotated[
     int,
@@ -26,15 +26,18 @@ WithinOption = Annotated[
         "--operators-within",
         min=0,
         max=129_600,
-        help="Minutes before it signs, in which every operator's dwctl must have spoken to the cluster.",
+        help=(
+            "Minutes before the new CA starts signing. Every operator's dwctl must contact the cluster within "
+            "this time."
+        ),
     ),
 ]
-NameArgument = Annotated[str, typer.Argument(help="The authority's name, as `show` tells it.")]
+NameArgument = Annotated[str, typer.Argument(help="CA name from `dwctl cluster authority show`.")]
 
 
 @app.command(epilog="Example: dwctl cluster authority show")
 def show(client: Client, sink: Output) -> None:
-    """Show the authorities that are trusted, and by which of them each node has its certificate."""
+    """Show the trusted CAs, and which one issued each node's certificate."""
     found = cluster_status(client)
     now = found.now_unix_ms
     document = {
@@ -70,7 +73,9 @@ def show(client: Client, sink: Output) -> None:
     sink.table(_certificates(found), document)
     for one in found.authorities:
         if one.state == "old":
-            sink.note(f"once nobody has a certificate of {one.name}: dwctl cluster authority drop {one.name}")
+            sink.note(
+                f"once no certificate issued by {one.name} is in use, run: dwctl cluster authority drop {one.name}"
+            )
 
 
 def _certificates(found: admin_pb2.ClusterStatusReply) -> Table:
@@ -82,7 +87,7 @@ def _certificates(found: admin_pb2.ClusterStatusReply) -> Table:
 
 def _node(name: str, found: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
     if not found.ends_unix_ms:
-        return (name, "unknown", "unknown", "unknown", "it does not answer")
+        return (name, "unknown", "unknown", "unknown", "no response")
     left = time_left((found.ends_unix_ms - now) / 1000)
     return (name, found.issuer, left, ", ".join(found.trusted), found.failing or "-")
 
@@ -91,15 +96,15 @@ def _node(name: str, found: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
 def rotate(
     sink: Output, flags: WaitFirstJobFlags, operators_within: WithinOption = 60, context: ContextOption = None
 ) -> None:
-    """Have a new authority take over while everything goes on. The old one stays trusted until it is dropped.
+    """Rotate the CA without downtime. The old CA stays trusted until it is dropped.
 
-    Every node must be there: it waits for those that are not.
+    All nodes must be reachable: the job waits for any that are not.
     """
     if not flags.wait and not operators_within:
         raise InvalidArgument(
             "authority.no_time",
-            "without time for operators, this dwctl has to wait for the new authority, or it trusts no node afterwards",
-            hint="leave out --no-wait, or give --operators-within some minutes",
+            "--no-wait cannot be used with --operators-within 0: dwctl would miss the new CA and trust no node",
+            hint="omit --no-wait, or set --operators-within to a few minutes",
         )
     arguments = {"operators_minutes": str(operators_within)}
     with admin(context) as client:
@@ -111,12 +116,12 @@ def rotate(
 
 @app.command(epilog="Example: dwctl cluster authority drop 0123456789abcdef")
 def drop(client: Client, sink: Output, flags: WaitFirstJobFlags, name: NameArgument, force: ForceFlag = False) -> None:
-    """No longer trust an authority that signed before. Refused while a node, or you, have a certificate of it."""
+    """Stop trusting an old CA. Fails while you or any node still use a certificate that it issued."""
     if client.cluster is not None and is_certificate_of(client.cluster, name) and not force:
         raise SafetyRefused(
             "authority.own_certificate",
-            f"your own certificate is of authority {name}: no node would accept it any more",
-            hint="get a new certificate first, of the authority that signs now: `dwctl operator renew`",
+            f"your own certificate was issued by CA {name}, so no node would accept it afterwards",
+            hint="run `dwctl operator renew` first to get a certificate from the current CA",
         )
     arguments = {"authority": name}
     run_job(client, sink, "authority.drop", arguments, flags, destroys=name)

@@ -14,12 +14,12 @@ from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
 
 app = typer.Typer(no_args_is_help=True)
-NameArgument = Annotated[str, typer.Argument(help="The key's name, which clients send as the id of a KMS key.")]
+NameArgument = Annotated[str, typer.Argument(help="Key name. Clients send it as the KMS key ID.")]
 
 
 @app.command(epilog="Example: dwctl keyring status")
 def status(client: Client, sink: Output) -> None:
-    """Show which version of the cluster's keys wraps what, and the defaults of buckets."""
+    """Show the cluster key versions in use, and the defaults for new buckets."""
     found = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest())
     columns = ("keys", Column(name="wrapped by", is_number=True), Column(name="count", is_number=True))
     rows = [(one.kind, f"version {one.version}", f"{one.count:,}") for one in found.sealed]
@@ -27,15 +27,15 @@ def status(client: Client, sink: Output) -> None:
     if not sink.as_json:
         versions = ", ".join(str(version) for version in found.versions)
         sink.note(
-            f"the cluster seals with version {found.version}; the ring holds {versions}\n"
-            f"new buckets: encryption {found.defaults.encryption}, "
-            f"compression {compression_name(found.defaults.compression)}"
+            f"the cluster encrypts with key version {found.version}; versions in the keyring: {versions}\nnew "
+            f"buckets: encryption {found.defaults.encryption}, compression "
+            f"{compression_name(found.defaults.compression)}"
         )
 
 
 @app.command(epilog="Example: dwctl keyring rotate --dry-run")
 def rotate(client: Client, sink: Output, flags: WaitFirstJobFlags) -> None:
-    """Give the cluster a new key, wrap all keys with it and retire the old one. Objects are not touched."""
+    """Rotate the cluster key. Rewraps all keys with the new key and retires the old one. Objects are not rewritten."""
     run_job(client, sink, "keyring.rotate", {}, flags)
 
 
@@ -50,7 +50,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl keyring create payroll")
 def create(client: Client, sink: Output, name: NameArgument) -> None:
-    """Make a named key, for objects and buckets that ask for it (aws:kms)."""
+    """Create a named key for objects and buckets that use aws:kms."""
     made = client.change(client.keys.CreateNamedKey, client.keys_pb.CreateNamedKeyRequest(name=name))
     sink.value(
         as_document(made), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
@@ -59,14 +59,14 @@ def create(client: Client, sink: Output, name: NameArgument) -> None:
 
 @app.command(epilog="Example: dwctl keyring enable payroll")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
-    """Use the key again."""
+    """Enable a disabled named key."""
     _set(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl keyring disable payroll --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Refuse the key: objects encrypted with it cannot be read until it is enabled again."""
-    confirm(f"Disable key {name}? What it encrypts cannot be read meanwhile.", yes=yes)
+    """Disable a named key. Objects encrypted with it cannot be read until it is enabled again."""
+    confirm(f"Disable key {name}? Objects encrypted with it cannot be read until it is enabled again.", yes=yes)
     _set(client, sink, name, enabled=False)
 
 
@@ -74,12 +74,12 @@ def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fal
 def defaults(
     client: Client,
     sink: Output,
-    encryption: Annotated[str, typer.Option(help="Encrypt what new buckets store: on, off.")] = "",
+    encryption: Annotated[str, typer.Option(help="Encrypt data in new buckets: on or off.")] = "",
     compression: CompressionOption = "",
 ) -> None:
-    """Set what buckets get whose maker says nothing of encryption or compression."""
+    """Set the default encryption and compression for new buckets."""
     if not encryption and not compression:
-        raise InvalidArgument("keyring.nothing_to_set", "nothing to set", hint="say --encryption or --compression")
+        raise InvalidArgument("keyring.nothing_to_set", "nothing to set", hint="pass --encryption or --compression")
     request = client.keys_pb.SetDefaultsRequest(
         encryption=encryption, compression=parse_compression(compression) if compression else None
     )

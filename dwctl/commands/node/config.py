@@ -17,12 +17,13 @@ app = typer.Typer(no_args_is_help=True)
 def show(
     client: Client,
     sink: Output,
-    node: Annotated[str, typer.Argument(help="The node, by name or id; default: whichever answers first.")] = "",
-    changed: Annotated[bool, typer.Option("--changed", help="Only what is not as it is by default.")] = False,
+    node: Annotated[str, typer.Argument(help="Node name or ID; default: the first node that responds.")] = "",
+    changed: Annotated[bool, typer.Option("--changed", help="Only settings that differ from their defaults.")] = False,
 ) -> None:
-    """Show the settings a node runs with: its file, its environment and the defaults. Secrets are not shown.
+    """Show a node's running configuration.
 
-    What the file says now may differ: it is read at the start, and `dwd check-config` judges it.
+    It combines the configuration file, the environment and the defaults. Secrets are not shown. The file is read at
+    startup and may have changed since. Validate it with `dwd check-config`.
     """
     found = client.ask(client.stub.ListSettings, client.pb.ListSettingsRequest(node=node))
     rows = [
@@ -31,4 +32,4 @@ def show(
         if not (changed and one.is_default)
     ]
     sink.table(table("settings", ("setting", "value", Column(name="from", rank=1)), rows), as_document(found))
-    sink.note(f"these are the settings of node {found.node}")
+    sink.note(f"showing the configuration of node {found.node}")

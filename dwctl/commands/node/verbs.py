@@ -22,12 +22,12 @@ app = typer.Typer(no_args_is_help=True)
 app.add_typer(node_maintenance.app)
 
 GROUPS_NAMED_MAX = 12
-NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Its name or id.")]
+NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Node name or ID.")]
 
 
 @app.command("list", epilog="Example: dwctl node list")
 def list_(client: Client, sink: Output) -> None:
-    """List the nodes with where they are and how they do."""
+    """List nodes with their location and health."""
     found = cluster_status(client).nodes
     columns = (
         "name",
@@ -61,7 +61,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl node show n2")
 def show(client: Client, sink: Output, node: NodeArgument) -> None:
-    """Show a node: how it does, its devices, the groups it has a replica of."""
+    """Show a node's health, devices and Raft groups."""
     found = cluster_status(client)
     names = {one.id: one.name for one in found.nodes}
     wanted = {name: node_id for node_id, name in names.items()}.get(node)
@@ -79,7 +79,10 @@ def show(client: Client, sink: Output, node: NodeArgument) -> None:
 
 @app.command(epilog="Example: dwctl node links")
 def links(client: Client, sink: Output) -> None:
-    """Test who reaches whom: directly, through a third node, only by small packets, or not at all."""
+    """Test connectivity between nodes.
+
+    Each link is direct, indirect through a third node, limited to small packets, or unreachable.
+    """
     found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
 
     def those(node: diagnosis_pb2.NodeLinks, state: str) -> str:
@@ -114,7 +117,7 @@ def _lines(
     place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
     led = [str(one.group) for one in groups if one.leader == node.id]
     facts = (
-        ("place", ", ".join(place)),
+        ("location", ", ".join(place)),
         ("away", _maintenance(node)),
         ("grpc", node.grpc),
         ("s3", node.s3),
@@ -122,8 +125,8 @@ def _lines(
         ("version", node.version),
         ("uptime", format_duration(node.uptime_seconds) if node.uptime_seconds else ""),
         ("memory", format_bytes(node.memory_bytes) if node.memory_bytes else ""),
-        ("clock", f"{node.clock_offset_seconds:+.3f} s, it leads no group" if node.clock_off else ""),
-        ("log disk", "slow: it gives away what it leads" if node.disk_slow else ""),
+        ("clock", f"{node.clock_offset_seconds:+.3f} s, so it does not lead any group" if node.clock_off else ""),
+        ("log disk", "slow, so it transfers leadership to other nodes" if node.disk_slow else ""),
         ("groups", f"{len(groups)}, leads {', '.join(led[:GROUPS_NAMED_MAX]) if led else 'none'}"),
     )
     yield from (f"{name:<9} {value}" for name, value in facts if value)
@@ -136,26 +139,26 @@ def _lines(
 def join_token(
     client: Client,
     sink: Output,
-    minutes: Annotated[int, typer.Option(min=1, max=1_440, help="How long it is good for.")] = 60,
+    minutes: Annotated[int, typer.Option(min=1, max=1_440, help="Minutes until the token expires.")] = 60,
 ) -> None:
-    """Make a token for one new node: run `dwd join TOKEN` there."""
+    """Create a join token for one new node. Run `dwd join TOKEN` on that node."""
     reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
     sink.value(as_document(reply), reply.token)
     sink.note(
-        f"good for one node until {when(reply.expires_unix_ms)}\n"
-        "next, on the new node: dwd join TOKEN --config FILE, then dwd run --config FILE"
+        f"valid for one node until {when(reply.expires_unix_ms)}\nnext, on the new node: dwd join TOKEN "
+        "--config FILE, then dwd run --config FILE"
     )
 
 
 @app.command(epilog="Example: dwctl node drain n2 --dry-run")
 def drain(client: Client, sink: Output, flags: ForceLastJobFlags, node: NodeArgument) -> None:
-    """Empty a node: its votes and its data go to others, and it serves clients on. Cancelling takes it back."""
+    """Move a node's Raft replicas and data to other nodes. It keeps serving clients. Cancel the job to undo."""
     run_job(client, sink, "node.drain", {"node": node}, flags)
 
 
 @app.command(epilog="Example: dwctl node undrain n2")
 def undrain(client: Client, sink: Output, flags: JobFlags, node: NodeArgument) -> None:
-    """Take a node back that was drained: votes and data come to it again."""
+    """Return a drained node to service, so that it receives replicas and data again."""
     run_job(client, sink, "node.undrain", {"node": node}, flags)
 
 
@@ -164,14 +167,14 @@ def replace(
     client: Client,
     sink: Output,
     flags: ForceLastJobFlags,
-    old: Annotated[str, typer.Argument(metavar="OLD", help="The node that leaves, up or dead: its name or id.")],
-    new: Annotated[str, typer.Argument(metavar="NEW", help="The node that takes its place: its name or id.")],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="Name or ID of the node to remove. It may be up or dead.")],
+    new: Annotated[str, typer.Argument(metavar="NEW", help="Name or ID of the replacement node.")],
 ) -> None:
-    """Put a new node in the place of another, which is then removed. What a dead one held is rebuilt."""
+    """Replace a node with a new one, then remove the old node. If the old node is dead, its data is rebuilt."""
     run_job(client, sink, "node.replace", {"node": old, "successor": new}, flags, destroys=old)
 
 
 @app.command(epilog="Example: dwctl node remove n2")
 def remove(client: Client, sink: Output, flags: ForceLastJobFlags, node: NodeArgument) -> None:
-    """Remove a node that is drained, or dead for good: its certificate is refused from then on."""
+    """Remove a drained or permanently dead node. Its certificate is no longer accepted."""
     run_job(client, sink, "node.remove", {"node": node}, flags, destroys=node)

@@ -19,10 +19,10 @@ app = typer.Typer(no_args_is_help=True)
 @app.command("list", epilog="Example: dwctl worker list --node n2")
 def list_(
     sink: Output,
-    node: Annotated[str | None, typer.Option(help="Only this node (id or name).")] = None,
+    node: Annotated[str | None, typer.Option(help="Only this node (name or ID).")] = None,
     context: ContextOption = None,
 ) -> None:
-    """List the workers of every node."""
+    """List the background workers on every node."""
     with admin(context) as client:
         known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes
         found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).workers)
@@ -51,7 +51,7 @@ def list_(
 
 @app.command(epilog="Example: dwctl worker gateways")
 def gateways(client: Client, sink: Output) -> None:
-    """List the processes that serve S3 beside each daemon."""
+    """List each node's S3 gateway worker processes."""
     names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
     found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
     found.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
@@ -85,14 +85,16 @@ def gateways(client: Client, sink: Output) -> None:
 def set_(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="The worker, as `dwctl worker list` names it.")],
-    pause: Annotated[bool | None, typer.Option("--pause/--resume", help="Stop or restart it.")] = None,
-    pace: Annotated[float | None, typer.Option(min=0.0, help="Seconds of rest for each second of work.")] = None,
-    node: Annotated[str, typer.Option(help="Only on this node (id or name).")] = "",
+    name: Annotated[str, typer.Argument(help="Worker name from `dwctl worker list`.")],
+    pause: Annotated[bool | None, typer.Option("--pause/--resume", help="Pause or resume the worker.")] = None,
+    pace: Annotated[float | None, typer.Option(min=0.0, help="Seconds to sleep per second of work.")] = None,
+    node: Annotated[str, typer.Option(help="Only on this node (name or ID).")] = "",
 ) -> None:
-    """Pause, resume or slow a worker until the daemon restarts."""
+    """Pause, resume or throttle a worker until the daemon restarts."""
     if pause is None and pace is None:
-        raise InvalidArgument("worker.nothing_to_set", "nothing to set", hint="say --pause, --resume or --pace SECONDS")
+        raise InvalidArgument(
+            "worker.nothing_to_set", "nothing to set", hint="pass --pause, --resume or --pace SECONDS"
+        )
     reply = client.change(
         client.stub.SetWorker, client.pb.SetWorkerRequest(name=name, node=node, paused=pause, pace=pace)
     )

@@ -19,16 +19,16 @@ UNSIGNED = "-"
 @app.command(epilog="Example: dwctl access explain bob s3:GetObject photos/cat.jpg --with aws:SourceIp=10.0.0.7")
 def explain(
     sink: Output,
-    user: Annotated[str, typer.Argument(help="A user, or - for requests that nobody signed.")],
-    action: Annotated[str, typer.Argument(help="As policies name it: s3:GetObject, s3:ListBucket ...")],
+    user: Annotated[str, typer.Argument(help="A user, or - for anonymous requests.")],
+    action: Annotated[str, typer.Argument(help="A policy action, such as s3:GetObject or s3:ListBucket.")],
     where: Annotated[str, typer.Argument(metavar="BUCKET[/KEY]", help="The bucket, or an object in it.")],
     having: Annotated[
         list[str] | None,
-        typer.Option("--with", metavar="KEY=VALUE", help="What the request would have for a condition; repeatable."),
+        typer.Option("--with", metavar="KEY=VALUE", help="A condition key and its value in the request; repeatable."),
     ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Explain whether a user may do something, and what settles it. Exits 1 if not."""
+    """Explain whether a user is allowed an action, and why. Exits 1 if it is denied."""
     bucket, _, key = where.partition("/")
     with admin(context) as client:
         request = client.access_pb.ExplainAccessRequest(
@@ -48,11 +48,11 @@ def explain(
 
 @app.command(epilog="Example: dwctl access show photos")
 def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="The bucket's name.")]) -> None:
-    """Show what a bucket says on access: ownership, public access, list and policy."""
+    """Show a bucket's ownership, public access settings, ACL and policy."""
     found = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket))
     lines = [
-        f"{found.bucket} of {found.owner}: {'PUBLIC' if found.public else 'not public'}",
-        f"  ownership  {found.ownership or 'whoever writes an object owns it'}",
+        f"{found.bucket}, owned by {found.owner}: {'PUBLIC' if found.public else 'not public'}",
+        f"  ownership  {found.ownership or 'the writer owns each object'}",
         f"  blocked    {', '.join(found.blocked) or 'nothing'}",
         *(f"  granted    {one.permission} to {one.grantee}" for one in found.granted),
     ]
@@ -65,15 +65,15 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
 def new_buckets(
     client: Client,
     sink: Output,
-    kind: Annotated[str, typer.Argument(help="private or classic; default: show what holds.")] = "",
+    kind: Annotated[str, typer.Argument(help="private or classic; default: show the current setting.")] = "",
 ) -> None:
-    """Show or set what buckets are like whose maker does not say.
+    """Show or set the default access settings for new buckets.
 
-    private: everything in a bucket is its owner's, and public access is blocked. classic: as S3 made them before April
-    2023, for applications that set access control lists.
+    private: the bucket owner owns all objects, and public access is blocked. classic: the S3 defaults from before April
+    2023, for applications that set ACLs.
     """
     if kind not in {"", "private", "classic"}:
-        raise InvalidArgument("access.new_buckets", f"new buckets are private or classic, not {kind[:32]!r}")
+        raise InvalidArgument("access.new_buckets", f"expected private or classic, got {kind[:32]!r}")
     if kind:
         wanted = client.access_pb.NewBuckets(classic=kind == "classic")
         found = client.change(client.access.SetNewBuckets, wanted)
@@ -86,5 +86,5 @@ def new_buckets(
 def _condition(text: str) -> tuple[str, str]:
     key, equals, value = text.partition("=")
     if not equals:
-        raise InvalidArgument("access.condition", f"not a condition: {text[:64]!r}", hint="write KEY=VALUE")
+        raise InvalidArgument("access.condition", f"invalid condition: {text[:64]!r}", hint="use the form KEY=VALUE")
     return key, value

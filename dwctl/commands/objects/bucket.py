@@ -27,9 +27,9 @@ app = typer.Typer(no_args_is_help=True)
 app.add_typer(bucket_rules.app)
 app.add_typer(bucket_survive.app)
 EncryptionOption = Annotated[
-    str, typer.Option(help="Encrypt what is stored: on, off; default as the cluster has it (`dwctl keyring`).")
+    str, typer.Option(help="Encrypt stored data: on or off; default: the cluster's setting (see `dwctl keyring`).")
 ]
-NamedKeyOption = Annotated[str, typer.Option(help="Encrypt under this key of `dwctl keyring list`.")]
+NamedKeyOption = Annotated[str, typer.Option(help="Encrypt with this key from `dwctl keyring list`.")]
 NameArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 
 
@@ -38,12 +38,12 @@ def create(
     client: Client,
     sink: Output,
     name: NameArgument,
-    profile: Annotated[str, typer.Option(help="How its data survives losses: rs-4-2, replica-3, auto ...")] = "",
-    owner: Annotated[str, typer.Option(help="The user who owns it; default: the first administrator.")] = "",
+    profile: Annotated[str, typer.Option(help="Redundancy profile, such as rs-4-2, replica-3 or auto.")] = "",
+    owner: Annotated[str, typer.Option(help="The bucket's owner; default: the first administrator.")] = "",
     tier: TierOption = "",
     criticality: CriticalityOption = "",
     allow_fallback: Annotated[
-        bool, typer.Option("--allow-fallback", help="Rather a weaker profile for a while than refuse a write.")
+        bool, typer.Option("--allow-fallback", help="Temporarily use a weaker profile instead of rejecting writes.")
     ] = False,
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
@@ -71,7 +71,7 @@ def create(
 
 @app.command("list", epilog="Example: dwctl bucket list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List all buckets with what they hold."""
+    """List buckets with their object counts and sizes."""
     found = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     columns = (
         "name",
@@ -89,11 +89,11 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl bucket show photos")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
-    """Show a bucket: what it holds, how its data is stored and why."""
+    """Show a bucket's usage, and how and why its data is stored that way."""
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     found = next((b for b in buckets if b.name == name), None)
     if found is None:
-        raise NotFound("objects.no_such_bucket", f"there is no bucket {name}", hint="see `dwctl bucket list`")
+        raise NotFound("objects.no_such_bucket", f"bucket {name} not found", hint="see `dwctl bucket list`")
     request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
     why = client.ask(client.profiles.ExplainProfile, request)
     held = ask_redundancy(client, name)
@@ -101,10 +101,10 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     limit = ask_bucket_quota(client, name)
     federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
-        f"bucket {found.name} of {found.owner}, created {when(found.created_unix_ms)}",
+        f"bucket {found.name}, owned by {found.owner}, created {when(found.created_unix_ms)}",
         f"{found.objects:,} objects, {format_bytes(found.bytes)}",
         *_quota("quota", limit),
-        *_quota("quota over all regions", federal),
+        *_quota("quota across all regions", federal),
         *_at_rest(found),
         *explanation_lines(why),
         *(redundancy_lines(held) if held is not None else ()),
@@ -133,16 +133,21 @@ def set_(
     audit: Annotated[
         str,
         typer.Option(
-            help="Record access to its objects in the audit trail: off, writes, all, or strict, which also refuses "
-            "what cannot be recorded."
+            help=(
+                "Record object access in the audit log: off, writes, all, or strict (which also rejects requests "
+                "that cannot be recorded)."
+            )
         ),
     ] = "",
 ) -> None:
-    """Change how objects stored from now on lie at rest, or which access to objects is recorded."""
+    """Change a bucket's compression, encryption or audit level.
+
+    Compression and encryption apply to new objects only.
+    """
     if bool(audit) == bool(compression or encryption or named_key):
-        message = "--audit is set by itself" if audit else "nothing to set"
+        message = "--audit cannot be combined with other changes" if audit else "nothing to set"
         raise InvalidArgument(
-            "bucket.nothing_to_set", message, hint="say --compression or --encryption, or else --audit"
+            "bucket.nothing_to_set", message, hint="pass --compression or --encryption, or pass --audit alone"
         )
     if audit:
         change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
@@ -156,7 +161,7 @@ def set_(
         named_key=named_key,
     )
     found = client.change(client.keys.SetBucketAtRest, request)
-    key = f" under key {found.named_key}" if found.named_key else ""
+    key = f" with key {found.named_key}" if found.named_key else ""
     sink.value(
         as_document(found),
         f"bucket {name}: encryption {found.encryption}{key}, compression {compression_name(found.compression)}",
@@ -169,18 +174,26 @@ def set_profile(
     sink: Output,
     flags: WaitFirstJobFlags,
     name: NameArgument,
-    profile: Annotated[str, typer.Argument(help="How its data is to survive losses: rs-6-3, replica-3, auto ...")],
+    profile: Annotated[str, typer.Argument(help="The new redundancy profile, such as rs-6-3, replica-3 or auto.")],
     tier: TierOption = "",
     criticality: CriticalityOption = "",
     allow_fallback: Annotated[
         bool | None,
-        typer.Option("--allow-fallback/--no-fallback", help="Rather a weaker profile for a while than refuse a write."),
+        typer.Option(
+            "--allow-fallback/--no-fallback", help="Temporarily use a weaker profile instead of rejecting writes."
+        ),
     ] = None,
     convert: Annotated[
-        bool, typer.Option("--convert/--no-convert", help="Store anew what the bucket holds, or only what comes.")
+        bool,
+        typer.Option(
+            "--convert/--no-convert", help="Also convert existing objects, or apply the profile to new writes only."
+        ),
     ] = True,
 ) -> None:
-    """Change how a bucket's data is stored, while it is used: new writes at once, what is there by a job."""
+    """Change a bucket's redundancy profile while it stays online.
+
+    New writes use it immediately, and a job converts existing data.
+    """
     arguments = {"bucket": name, "profile": profile, "convert": "yes" if convert else "no"}
     arguments |= given(tier=tier, criticality=criticality)
     arguments |= {} if allow_fallback is None else {"fallback": "yes" if allow_fallback else "no"}
@@ -190,14 +203,17 @@ def set_profile(
 add_quota(
     app,
     "bucket",
-    about="Show how much a bucket may hold, or say so. Writes past it are refused with QuotaExceeded.",
+    about="Show or set a bucket's quota. Writes that exceed it fail with QuotaExceeded.",
     example="dwctl bucket quota photos --bytes 500GiB --objects 1000000",
 )
 
 
 @app.command(epilog="Example: dwctl bucket empty photos --dry-run")
 def empty(client: Client, sink: Output, flags: WaitFirstJobFlags, name: NameArgument, pace: PaceOption = 1) -> None:
-    """Delete all objects, versions and open uploads of a bucket for good, by a job. Locked versions stay."""
+    """Permanently delete all objects, versions and incomplete uploads in a bucket.
+
+    Runs as a job. Locked versions are kept.
+    """
     arguments = {"bucket": name, "pace": str(pace)}
     run_job(client, sink, "bucket.empty", arguments, flags, destroys=name)
 
@@ -213,17 +229,17 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 def _quota(title: str, found: lifecycle_pb2.QuotaInfo | None) -> list[str]:
     if found is None or not (found.bytes or found.objects):
         return []
-    caveat = "; its regions do not answer, so more may be used" if found.uncounted_buckets else ""
+    caveat = "; its regions are not responding, so actual usage may be higher" if found.uncounted_buckets else ""
     return [f"{title}: {quota_words(found)}{caveat}"]
 
 
 def _at_rest(bucket: admin_pb2.Bucket) -> list[str]:
-    key = f" under key {bucket.named_key}" if bucket.named_key else ""
+    key = f" with key {bucket.named_key}" if bucket.named_key else ""
     lines = [f"encryption {bucket.encryption}{key}, compression {compression_name(bucket.compression)}"]
     if bucket.stored_bytes != bucket.packed_bytes:
         lines.append(
-            f"blocks: {format_bytes(bucket.packed_bytes)} of objects lie in {format_bytes(bucket.stored_bytes)}"
-            " before erasure coding"
+            f"blocks: {format_bytes(bucket.packed_bytes)} of objects use {format_bytes(bucket.stored_bytes)} "
+            "before erasure coding"
         )
     return lines
 

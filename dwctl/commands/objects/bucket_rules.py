@@ -24,13 +24,15 @@ if TYPE_CHECKING:
 HEAD_BYTES_MAX = 1 * MIB
 """What a test sends of a file: all of one that could be held against a schema."""
 
-app = typer.Typer(name="rules", help="What a bucket asks of its objects: show, set, unset, test.", no_args_is_help=True)
+app = typer.Typer(
+    name="rules", help="Manage a bucket's object validation rules: show, set, unset, test.", no_args_is_help=True
+)
 BucketArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 
 
 @app.command(epilog="Example: dwctl bucket rules show photos")
 def show(client: Client, sink: Output, bucket: BucketArgument) -> None:
-    """Show the rules of a bucket. One that is not there allows everything."""
+    """Show a bucket's validation rules. A rule that is not set allows everything."""
     request = client.validation_pb.GetBucketRulesRequest(bucket=bucket)
     _print(sink, bucket, client.ask(client.validation.GetBucketRules, request))
 
@@ -40,22 +42,33 @@ def set_(
     client: Client,
     sink: Output,
     bucket: BucketArgument,
-    max_size: Annotated[str, typer.Option(help="The largest object, like 20MiB.")] = "",
+    max_size: Annotated[str, typer.Option(help="Maximum object size, such as 20MiB.")] = "",
     types: Annotated[
         list[str] | None,
-        typer.Option("--type", help="A type that objects may be declared as, and be: image/png, image/*; repeatable."),
+        typer.Option(
+            "--type",
+            help=(
+                "An allowed content type, such as image/png or image/*. Both the declared and the actual type must "
+                "match. Repeatable."
+            ),
+        ),
     ] = None,
-    key: Annotated[str, typer.Option(help="A pattern (RE2) that every whole key matches: 'cats/.*'.")] = "",
+    key: Annotated[str, typer.Option(help="An RE2 pattern that the whole key must match, such as 'cats/.*'.")] = "",
     plain_keys: Annotated[
-        bool, typer.Option("--plain-keys", help="Only keys that are safe to make a file of: no .., no backslash ...")
+        bool,
+        typer.Option(
+            "--plain-keys", help="Allow only keys that are safe as file paths (no .., no backslash, and so on)."
+        ),
     ] = False,
     schema: Annotated[
-        Path | None, typer.Option(help="A file with the JSON Schema that the content fits (objects up to 1 MiB).")
+        Path | None, typer.Option(help="A JSON Schema file that the content must match (objects up to 1 MiB).")
     ] = None,
 ) -> None:
-    """Set rules for what is stored from now on, by whatever way. What is there stays; other rules stay too."""
+    """Set validation rules for all new writes to a bucket. Existing objects and other rules are not changed."""
     if not (max_size or types or key or plain_keys or schema):
-        raise InvalidArgument("bucket.nothing_to_set", "nothing to set", hint="say --max-size, --type, --key ...")
+        raise InvalidArgument(
+            "bucket.nothing_to_set", "nothing to set", hint="pass --max-size, --type, --key, --plain-keys or --schema"
+        )
     rules = client.validation_pb.BucketRules(
         max_size=parse_bytes(max_size) if max_size else 0,
         types=types or (),
@@ -76,7 +89,7 @@ def unset(
         list[str] | None, typer.Argument(help="max-size, types, key, plain-keys, schema; default: all.")
     ] = None,
 ) -> None:
-    """Take rules from a bucket."""
+    """Remove validation rules from a bucket."""
     request = client.validation_pb.SetBucketRulesRequest(
         bucket=bucket,
         unset=rules or ("max-size", "types", "key", "plain-keys", "schema"),
@@ -88,12 +101,14 @@ def unset(
 def judge(
     sink: Output,
     bucket: BucketArgument,
-    key: Annotated[str, typer.Argument(help="The key that it would be stored under.")],
-    file: Annotated[Path, typer.Argument(help="The file that would be stored.")],
-    content_type: Annotated[str, typer.Option(help="The type it would be declared as; default: by its name.")] = "",
+    key: Annotated[str, typer.Argument(help="The object key to test.")],
+    file: Annotated[Path, typer.Argument(help="The file to test.")],
+    content_type: Annotated[
+        str, typer.Option(help="The content type to declare; default: guessed from the file name.")
+    ] = "",
     context: ContextOption = None,
 ) -> None:
-    """Test whether a bucket would take a file. Stores nothing; exits 1 if not."""
+    """Test whether a bucket would accept a file, without storing it. Exits 1 if it would be rejected."""
     head = _head(file)
     with admin(context) as client:
         request = client.validation_pb.TestBucketRulesRequest(
@@ -104,9 +119,9 @@ def judge(
             head=head,
         )
         verdict = client.ask(client.validation.TestBucketRules, request)
-    text = f"{bucket} takes it"
+    text = f"bucket {bucket} would accept this file"
     if not verdict.accepted:
-        text = f"refused by the rule {verdict.broken.name}: {verdict.message}"
+        text = f"rejected by rule {verdict.broken.name}: {verdict.message}"
     sink.value(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)
@@ -126,7 +141,7 @@ def _head(file: Path) -> bytes:
 
 def _regular(file: Path) -> Path:
     if not file.is_file():
-        raise NotFound("dwctl.no_such_file", f"no file {file}", hint="give a regular file")
+        raise NotFound("dwctl.no_such_file", f"file {file} not found", hint="specify a regular file")
     return file
 
 
@@ -141,4 +156,4 @@ def _print(sink: Output, bucket: str, rules: validation_pb2.BucketRules) -> None
     rows = [(name, value) for name, value in fields.items() if value]
     sink.table(table("rules", ("rule", "objects may have"), rows), as_document(rules))
     if not rows:
-        sink.note(f"bucket {bucket} has no rules: it takes every object")
+        sink.note(f"bucket {bucket} has no rules and accepts every object")

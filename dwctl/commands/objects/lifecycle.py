@@ -23,11 +23,13 @@ def show(
     sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Look at its objects: say what would go next, by which rule.")
+        bool, typer.Option("--dry-run", help="Scan the objects and show which are due next, and under which rule.")
     ] = False,
-    limit: Annotated[int, typer.Option(min=1, max=1_000, help="With --dry-run: list so many.")] = 20,
+    limit: Annotated[
+        int, typer.Option(min=1, max=1_000, help="With --dry-run: maximum number of objects to list.")
+    ] = 20,
 ) -> None:
-    """Show the lifecycle rules of a bucket, and how far they are carried out."""
+    """Show a bucket's lifecycle rules and their progress."""
     request = client.lifecycle_pb.ShowLifecycleRequest(bucket=bucket, preview=dry_run, limit=limit)
     found = client.ask(client.lifecycle.ShowLifecycle, request)
     if dry_run and found.rules:
@@ -43,10 +45,10 @@ def show(
             (c.key, c.version or "-", format_bytes(c.size), _action(c), c.rule, when(c.due_unix_ms))
             for c in found.coming
         )
-        title = f"due at {when(found.next_unix_ms)}"
+        title = f"objects due at {when(found.next_unix_ms)}"
         sink.table(table(title, columns, rows), as_document(found))
-        more = ", and there is more" if found.more else ""
-        sink.note(f"{len(found.coming)} found among {found.scanned:,} rows{more}; nothing was done")
+        more = ", more not shown" if found.more else ""
+        sink.note(f"found {len(found.coming)} in {found.scanned:,} scanned rows{more}; nothing was changed")
         return
     sink.value(as_document(found), "\n".join(_lines(found)))
 
@@ -55,19 +57,21 @@ def show(
 def set_day(
     client: Client,
     sink: Output,
-    seconds: Annotated[int, typer.Argument(min=0, help="0: a real day again.")],
+    seconds: Annotated[
+        int, typer.Argument(min=0, help="Length of a lifecycle day in seconds; 0 restores the real length.")
+    ],
     yes: YesFlag = False,
 ) -> None:
-    """Let a day of all lifecycle rules last so many seconds: for drills. Objects expire that much sooner."""
+    """Set the length of a day for all lifecycle rules, for drills. A shorter day makes objects expire sooner."""
     if seconds:
-        confirm(f"Let objects of all buckets expire as if a day lasted {seconds} s?", yes=yes)
+        confirm(f"Expire objects in all buckets as if a day lasted {seconds} s?", yes=yes)
     _ = client.change(client.lifecycle.SetLifecycleDay, client.lifecycle_pb.SetLifecycleDayRequest(seconds=seconds))
-    words = f"a day of lifecycle rules lasts {seconds} s" if seconds else "a day of lifecycle rules lasts a day"
+    words = f"a lifecycle day is now {seconds} s" if seconds else "a lifecycle day is now 24 hours"
     sink.value({"day_seconds": seconds or DAY_SECONDS}, words)
 
 
 def _action(coming: lifecycle_pb2.LifecycleComing) -> str:
-    return f"{coming.action}: stays, it is locked" if coming.stays else coming.action
+    return f"{coming.action}: skipped (locked)" if coming.stays else coming.action
 
 
 def _lines(found: lifecycle_pb2.ShowLifecycleReply) -> list[str]:
@@ -76,12 +80,12 @@ def _lines(found: lifecycle_pb2.ShowLifecycleReply) -> list[str]:
     lines = [f"{rule.id}{'' if rule.enabled else ' (disabled)'}: {rule.words}" for rule in found.rules]
     for one in found.passes:
         if not one.as_of_unix_ms:
-            lines.append(f"shard {one.group}: not looked at yet")
+            lines.append(f"shard {one.group}: not scanned yet")
         elif one.ended:
             lines.append(f"shard {one.group}: done as of {when(one.as_of_unix_ms)}")
         else:
-            where = one.key or "its beginning"
-            lines.append(f"shard {one.group}: under way since {when(one.as_of_unix_ms)}, at {where}")
+            where = one.key or "the start"
+            lines.append(f"shard {one.group}: in progress since {when(one.as_of_unix_ms)}, at {where}")
     if found.day_seconds != DAY_SECONDS:
-        lines.append(f"a day lasts {found.day_seconds:g} s: see `dwctl lifecycle set-day`")
+        lines.append(f"a lifecycle day is {found.day_seconds:g} s; see `dwctl lifecycle set-day`")
     return lines

@@ -34,14 +34,18 @@ def put(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    file: Annotated[str, typer.Argument(help="The file to store; - reads standard input.")],
+    file: Annotated[str, typer.Argument(help="The file to upload; - reads standard input.")],
     content_type: Annotated[str, typer.Option(help="MIME type.")] = "application/octet-stream",
-    if_absent: Annotated[bool, typer.Option("--if-absent", help="Refuse when the key exists (exit 8).")] = False,
+    if_absent: Annotated[
+        bool, typer.Option("--if-absent", help="Fail with exit code 8 if the key already exists.")
+    ] = False,
     context: ContextOption = None,
 ) -> None:
-    """Store a file as an object."""
+    """Upload a file as an object."""
     if file != "-" and not Path(file).is_file():
-        raise NotFound("dwctl.no_such_file", f"no file {file}", hint="give a regular file, or - for standard input")
+        raise NotFound(
+            "dwctl.no_such_file", f"file {file} not found", hint="specify a regular file, or - for standard input"
+        )
     size = None if file == "-" else Path(file).stat().st_size
     with admin(context) as client, sink.progress() as progress:
         task = progress.add_task(f"put {visible(key)}", total=size)
@@ -68,9 +72,9 @@ def get(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
+    file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")] = "-",
 ) -> None:
-    """Fetch an object; an existing file is replaced only once every byte has arrived and was checked."""
+    """Download an object. An existing file is replaced only after the download is complete and verified."""
     parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key))
     download(parts, bucket, key, file, sink)
 
@@ -81,7 +85,7 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
         print_bytes(_received(parts, bucket, key, None))
         return
     if (target := Path(file)).is_dir():
-        raise InvalidArgument("dwctl.file", f"{target} is a directory", hint="name the file to write")
+        raise InvalidArgument("dwctl.file", f"{target} is a directory", hint="specify a file name")
     partial = target.parent / f".{target.name}.{os.getpid()}.part"
     try:
         with partial.open("wb") as stream, sink.progress() as progress:
@@ -113,8 +117,8 @@ def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, 
     if expected is None or received != expected.size or (plain and digest.hexdigest() != expected.etag):
         raise Corrupt(
             "dwctl.transfer_damaged",
-            f"{bucket}/{visible(key)} did not arrive whole",
-            hint="try again; then `dwctl cluster status`",
+            f"the download of {bucket}/{visible(key)} is incomplete or corrupt",
+            hint="retry; if it fails again, run `dwctl cluster status`",
         )
 
 
@@ -123,9 +127,9 @@ def list_(
     client: Client,
     sink: Output,
     bucket: BucketArgument,
-    prefix: Annotated[str, typer.Option(help="Only keys that start with this.")] = "",
-    delimiter: Annotated[str, typer.Option(help="Roll keys up to the next delimiter, like folders.")] = "",
-    limit: Annotated[int, typer.Option(min=1, help="At most so many.")] = 1_000,
+    prefix: Annotated[str, typer.Option(help="Only keys with this prefix.")] = "",
+    delimiter: Annotated[str, typer.Option(help="Group keys by this delimiter, like folders.")] = "",
+    limit: Annotated[int, typer.Option(min=1, help="Maximum number of entries to list.")] = 1_000,
 ) -> None:
     """List objects in key order."""
     objects: list[admin_pb2.Object] = []
@@ -156,12 +160,12 @@ def list_(
         },
     )
     if truncated:
-        sink.note(f"more than {limit}: raise --limit")
+        sink.note(f"showing the first {limit} entries; raise --limit to see more")
 
 
 @app.command(epilog="Example: dwctl object stat photos cat.jpg")
 def stat(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument) -> None:
-    """Show an object's facts."""
+    """Show an object's metadata."""
     found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
     rows = [
         ("bucket", found.bucket),
@@ -182,14 +186,19 @@ def locate(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    version_id: Annotated[str, typer.Option(help="A version, instead of the latest.")] = "",
-    offset: Annotated[int, typer.Option(min=0, max=2**62, help="Begin with the block that holds this byte.")] = 0,
+    version_id: Annotated[str, typer.Option(help="Use this version instead of the latest.")] = "",
+    offset: Annotated[
+        int, typer.Option(min=0, max=2**62, help="Start at the block that contains this byte offset.")
+    ] = 0,
 ) -> None:
-    """Show on which nodes the fragments of an object lie, block by block."""
+    """Show which nodes store an object's fragments, block by block."""
     request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
     found = client.ask(client.placement.LocateObject, request)
     if found.inline:
-        sink.value(as_document(found), f"{bucket}/{visible(key)} has no blocks: its bytes lie in shard {found.shard}")
+        sink.value(
+            as_document(found),
+            f"{bucket}/{visible(key)} has no blocks: its data is stored inline in shard {found.shard}",
+        )
         return
     columns = (
         Column(name="offset", is_number=True),
@@ -204,7 +213,7 @@ def locate(
     ]
     sink.table(table("blocks", columns, rows), as_document(found))
     if found.next_offset:
-        sink.note(f"more blocks follow: --offset {found.next_offset}")
+        sink.note(f"to see more blocks, pass --offset {found.next_offset}")
 
 
 def _fragment(found: placement_pb2.FragmentPlacement) -> str:
@@ -217,20 +226,21 @@ def neighbours(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    block: Annotated[str, typer.Option(help="A block that `dwctl heal list` names with this key.")] = "",
+    block: Annotated[str, typer.Option(help="A block that `dwctl heal list` shows for this key.")] = "",
 ) -> None:
     """Show which small objects share a block with this one."""
     request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
     found = client.ask(client.stub.ListNeighbours, request)
     if not found.block:
         sink.value(
-            as_document(found), f"{block} is no shared block" if block else f"{bucket}/{visible(key)} shares no block"
+            as_document(found),
+            f"{block} is not a shared block" if block else f"{bucket}/{visible(key)} does not share a block",
         )
         return
     columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
     rows = [(str(one.start), format_bytes(one.length), one.key) for one in found.neighbours]
     sink.table(table("neighbours", columns, rows), as_document(found))
-    alive = f"{format_bytes(found.live_bytes)} of {format_bytes(found.length)} alive"
+    alive = f"{format_bytes(found.live_bytes)} of {format_bytes(found.length)} in use"
     sink.note(f"block {found.block}, {found.profile}: {alive}")
 
 
@@ -240,21 +250,25 @@ def delete(
     flags: WaitFirstJobFlags,
     bucket: BucketArgument,
     key: Annotated[str, typer.Argument(help="The object's key, unless --prefix is given.")] = "",
-    prefix: Annotated[
-        str | None, typer.Option(help="Delete every object whose key starts with this, by a job.")
-    ] = None,
+    prefix: Annotated[str | None, typer.Option(help="Delete every object with this key prefix. Runs as a job.")] = None,
     all_versions: Annotated[
-        bool, typer.Option("--all-versions", help="With --prefix: also earlier versions, markers and open uploads.")
+        bool,
+        typer.Option(
+            "--all-versions", help="With --prefix: also delete older versions, delete markers and incomplete uploads."
+        ),
     ] = False,
     pace: PaceOption = 1,
     context: ContextOption = None,
 ) -> None:
-    """Delete an object (exit 3 if there was none), or all below a prefix. Where versions are kept, they stay."""
+    """Delete an object, or all objects under a prefix.
+
+    Exits 3 if the object does not exist. Versioned buckets keep earlier versions.
+    """
     if bool(key) == (prefix is not None) or (key and all_versions):
         raise InvalidArgument(
             "dwctl.key_or_prefix",
-            "say either a key, or --prefix with or without --all-versions",
-            hint=f"`dwctl bucket empty {bucket}` deletes everything",
+            "specify either a key or --prefix; --all-versions requires --prefix",
+            hint=f"to delete everything, run `dwctl bucket empty {bucket}`",
         )
     if prefix is not None:
         arguments = {"bucket": bucket, "prefix": prefix, "pace": str(pace)}
@@ -273,8 +287,8 @@ def delete(
     if not reply.existed:
         raise NotFound(
             "objects.no_such_key",
-            f"no object {key!r} in bucket {bucket!r}",
-            hint=f"dwctl object list {bucket} shows the keys",
+            f"object {key!r} not found in bucket {bucket!r}",
+            hint=f"run `dwctl object list {bucket}` to list the keys",
         )
     sink.value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
 

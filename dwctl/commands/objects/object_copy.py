@@ -46,32 +46,39 @@ def cp(
     sink: Output,
     flags: WaitFirstJobFlags,
     source: Annotated[str, typer.Argument(help="A file, a directory, or dwd://BUCKET/PREFIX.")],
-    target: Annotated[str, typer.Argument(help="Where its contents go, written the same way.")],
-    recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Copy all that lies below the source.")] = False,
-    parallel: Annotated[int, typer.Option(min=1, max=64, help="Batches or large files under way at once.")] = 4,
-    rate: Annotated[str, typer.Option(help="Between buckets, copy at most so many bytes a second.")] = "",
+    target: Annotated[str, typer.Argument(help="The destination, in the same format as the source.")],
+    recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Copy everything under the source.")] = False,
+    parallel: Annotated[
+        int, typer.Option(min=1, max=64, help="Number of batches or large files to transfer in parallel.")
+    ] = 4,
+    rate: Annotated[str, typer.Option(help="Maximum bytes per second for a copy between buckets.")] = "",
     context: ContextOption = None,
 ) -> None:
-    """Copy files and objects. What has the same checksum is left, so a second run goes on where the first ended.
+    """Copy files and objects. Files with the same checksum are skipped, so rerunning a copy resumes it.
 
-    What differs is replaced, and nothing is deleted. Symbolic links are skipped. A copy between two buckets is a job.
+    Files that differ are replaced, and nothing is deleted. Symbolic links are skipped. A copy between two buckets runs
+    as a job.
     """
     there, here = _place(source, recursive=recursive), _place(target, recursive=recursive)
     if there is not None and here is not None:
         if not recursive:
-            raise InvalidArgument("dwctl.cp_recursive", "between buckets, prefixes are copied", hint="say -r")
+            raise InvalidArgument("dwctl.cp_recursive", "a copy between buckets must be recursive", hint="pass -r")
         arguments = {"from": "/".join(there), "to": "/".join(here)} | ({"rate": rate} if rate else {})
         with admin(context) as client:
             run_job(client, sink, "bucket.copy", arguments, flags)
         return
     place = there or here
     if place is None:
-        raise InvalidArgument("dwctl.cp_no_bucket", "neither side is a bucket", hint=f"write one as {SCHEME}BUCKET")
+        raise InvalidArgument(
+            "dwctl.cp_no_bucket",
+            "neither the source nor the target is a bucket",
+            hint=f"specify one of them as {SCHEME}BUCKET",
+        )
     if rate or not flags.wait:
         raise InvalidArgument(
             "dwctl.cp_no_job",
-            "--rate and --no-wait are for copies between buckets: only those run in the cluster",
-            hint="leave it out; --parallel 1 makes this copy gentler",
+            "--rate and --no-wait only apply to copies between buckets, which run in the cluster",
+            hint="omit the option; to reduce load, pass --parallel 1",
         )
     upward = there is None
     local = Path(source if upward else target)
@@ -93,14 +100,16 @@ def _place(text: str, *, recursive: bool) -> tuple[str, str] | None:
     if text.startswith("s3://"):
         raise InvalidArgument(
             "dwctl.cp_scheme",
-            "s3:// names a bucket of another server",
-            hint=f"write {SCHEME}BUCKET for this cluster, or see `dwctl bucket import`",
+            "s3:// refers to a bucket on another server",
+            hint=f"use {SCHEME}BUCKET for this cluster, or see `dwctl bucket import`",
         )
     if not text.startswith(SCHEME):
         return None
     bucket, _, key = text.removeprefix(SCHEME).partition("/")
     if not bucket or text.encode(errors="replace").decode() != text:
-        raise InvalidArgument("bucket.url", f"not a place: {text[:80]!r}", hint=f"write it like {SCHEME}BUCKET/PREFIX")
+        raise InvalidArgument(
+            "bucket.url", f"invalid bucket URL: {text[:80]!r}", hint=f"use the form {SCHEME}BUCKET/PREFIX"
+        )
     return bucket, key + "/" if recursive and key and not key.endswith("/") else key
 
 
@@ -121,7 +130,7 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
             counted = None if progress.disable else lambda total: progress.update(task, total=total)
             run(direction, nodes, tally, parallel=parallel, counted=counted)
     except KeyboardInterrupt:
-        sink.interrupted("the copy has stopped, and what it copied stays", "the same command goes on from there")
+        sink.interrupted("the copy was interrupted, and files already copied are kept", "rerun the command to resume")
         raise
     _print_summary(tally, spec, time.monotonic() - began, sink)
     if tally.failed:
@@ -135,8 +144,8 @@ def _upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
 
     if not (spec.local.is_dir() if spec.recursive else spec.local.is_file()):
         kind = "directory" if spec.recursive else "file"
-        text = f"{spec.local} is no {kind}" if spec.local.exists() else f"there is no {kind} {spec.local}"
-        raise NotFound("dwctl.no_such_file", text, hint="give a directory with -r, a file without")
+        text = f"{spec.local} is not a {kind}" if spec.local.exists() else f"{kind} {spec.local} not found"
+        raise NotFound("dwctl.no_such_file", text, hint="pass -r for a directory, and omit it for a file")
     root, key, only = spec.local, spec.key, None
     if not spec.recursive:
         file = spec.local.resolve()
@@ -156,14 +165,16 @@ def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
         listed = bucket.find(spec.key)
         if listed is None:
             raise NotFound(
-                "objects.no_such_key", f"no object {spec.key!r} in bucket {spec.bucket}", hint="say -r for a prefix"
+                "objects.no_such_key",
+                f"object {spec.key!r} not found in bucket {spec.bucket}",
+                hint="pass -r to copy a prefix",
             )
         root, name = (root, spec.key.rpartition("/")[2]) if spec.into_directory else (root.parent, root.name)
         only = Item(path=name, key=spec.key, size=listed.size, listed=listed)
     elif spec.key and next(bucket.objects(), None) is None:
         raise NotFound(
             "objects.no_such_key",
-            f"no key of bucket {spec.bucket} begins with {spec.key!r}",
+            f"bucket {spec.bucket} has no keys with prefix {spec.key!r}",
             hint=f"see `dwctl object list {spec.bucket} --delimiter /`",
         )
     try:
@@ -171,7 +182,7 @@ def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
             root.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise InvalidArgument(
-            "dwctl.no_directory", f"{root} cannot be a directory: {error.strerror}", hint="name another one"
+            "dwctl.no_directory", f"cannot create directory {root}: {error.strerror}", hint="choose another directory"
         ) from error
     return Download(tree=Tree(root), bucket=bucket, tally=tally, dry_run=spec.dry_run, only=only)
 

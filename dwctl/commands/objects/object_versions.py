@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 app = typer.Typer()
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
 KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
-NOT_COPIED = "A restored copy is in the standard storage class, without the version's ACL, retention or legal hold."
+NOT_COPIED = (
+    "The restored copy uses the standard storage class and does not keep the version's ACL, retention or legal hold."
+)
 RESTORE_SECONDS = 3_600.0
 
 
@@ -30,9 +32,9 @@ def versions(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    after: Annotated[str, typer.Option(help="Only versions that are older than this one.")] = "",
+    after: Annotated[str, typer.Option(help="Only versions older than this one.")] = "",
 ) -> None:
-    """List the versions of an object, the newest first."""
+    """List the versions of an object, newest first."""
     request = client.browsing_pb.ListObjectVersionsRequest(
         bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
     )
@@ -40,7 +42,7 @@ def versions(
     columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1))
     sink.table(table("versions", columns, map(_row, found.versions)), as_document(found))
     if found.next_key:
-        sink.note(f"older ones follow: --after {found.next_version}")
+        sink.note(f"to see older versions, pass --after {found.next_version}")
 
 
 @app.command(epilog="Example: dwctl object restore photos cat.jpg 019b7a3c52f10000")
@@ -49,11 +51,11 @@ def restore(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    version: Annotated[str, typer.Argument(help="As `dwctl object versions` names it.")],
+    version: Annotated[str, typer.Argument(help="Version ID from `dwctl object versions`.")],
     yes: YesFlag = False,
 ) -> None:
-    """Store a copy of an earlier version as the latest one. That also brings a deleted object back."""
-    confirm(f"{NOT_COPIED} Make a copy of version {version} the latest of {bucket}/{visible(key)}?", yes=yes)
+    """Restore an earlier version by copying it as the latest version. This also restores a deleted object."""
+    confirm(f"{NOT_COPIED} Restore version {version} of {bucket}/{visible(key)} as the latest version?", yes=yes)
     request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
     made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
     sink.value(as_document(made), f"restored {bucket}/{visible(key)} as version {made.version or 'null'}")
@@ -67,32 +69,36 @@ def share(
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    lasts: Annotated[str, typer.Option("--for", help="How long the link lasts: 7d at most.")] = "1h",
-    version_id: Annotated[str, typer.Option(help="A version, instead of whatever is the latest.")] = "",
-    endpoint: Annotated[str, typer.Option(help="Where the receiver reaches S3, such as a load balancer.")] = "",
+    lasts: Annotated[str, typer.Option("--for", help="How long the link is valid, at most 7d.")] = "1h",
+    version_id: Annotated[str, typer.Option(help="Link to this version instead of the latest.")] = "",
+    endpoint: Annotated[
+        str, typer.Option(help="The S3 endpoint that the recipient will use, such as a load balancer.")
+    ] = "",
 ) -> None:
-    """Print a link with which anybody can read an object. It is signed with a key of the bucket's owner."""
+    """Print a presigned link that lets anyone read an object. It is signed with an access key of the bucket's owner."""
     seconds = min(parse_duration(lasts), 2**31)  # the node refuses what is too long, but it has to fit the request
     request = client.browsing_pb.ShareObjectRequest(
         bucket=bucket, key=key, version=version_id, seconds=seconds, endpoint=endpoint
     )
     link = client.change(client.browsing.ShareObject, request)
     sink.value(as_document(link), link.url)
-    sink.note(f"it lasts until {when(link.expires_unix_ms)}, or until the key {link.access_key} is disabled")
+    sink.note(f"the link is valid until {when(link.expires_unix_ms)}, or until key {link.access_key} is disabled")
     if link.link_id:
-        sink.note(f"to end it sooner: dwctl object unshare {link.link_id}")
+        sink.note(f"to revoke it, run: dwctl object unshare {link.link_id}")
 
 
 @app.command(epilog="Example: dwctl object unshare 5f0c9a7d3e1b2c4d6e8f0a1b")
 def unshare(
     client: Client,
     sink: Output,
-    link_id: Annotated[str, typer.Argument(help="The id that `object share` printed, and that its event has.")],
+    link_id: Annotated[
+        str, typer.Argument(help="The link ID, from the output of `dwctl object share` or from its event.")
+    ],
 ) -> None:
-    """End one shared link. The key that signed it goes on working."""
+    """Revoke a shared link. The access key that signed it keeps working."""
     found = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
     others = f"; run this in {', '.join(found.other_regions)} too" if found.other_regions else ""
-    sink.value(as_document(found), f"this cluster refuses any link with that id{others}")
+    sink.value(as_document(found), f"this cluster now rejects any link with that ID{others}")
 
 
 def _row(one: pb.ObjectVersion) -> tuple[str, ...]:

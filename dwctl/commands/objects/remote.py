@@ -18,19 +18,19 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2
 
 app = typer.Typer(no_args_is_help=True)
-NameArgument = Annotated[str, typer.Argument(help="What to call it here.")]
+NameArgument = Annotated[str, typer.Argument(help="The remote's name.")]
 EndpointOption = Annotated[
-    str, typer.Option(help="Its address, like https://minio.example.com:9000; default: as known, else AWS.")
+    str, typer.Option(help="Endpoint URL, such as https://minio.example.com:9000; default: the saved value, or AWS.")
 ]
-RegionOption = Annotated[str, typer.Option(help="The region of its buckets; default: as known, else us-east-1.")]
-ProfileOption = Annotated[str, typer.Option(help="Take the keys of this profile in the AWS files of this machine.")]
-AccessKeyOption = Annotated[str, typer.Option(help="The access key; its secret comes by --secret-file.")]
+RegionOption = Annotated[str, typer.Option(help="The region of its buckets; default: the saved value, or us-east-1.")]
+ProfileOption = Annotated[str, typer.Option(help="Read credentials from this AWS profile on this machine.")]
+AccessKeyOption = Annotated[str, typer.Option(help="The access key ID. Pass the secret with --secret-file.")]
 SecretFileOption = Annotated[
-    str | None, typer.Option(help="A file whose first line is the secret key; - is standard input.")
+    str | None, typer.Option(help="File whose first line is the secret key; - reads standard input.")
 ]
 AuthorityOption = Annotated[
     Path | None,
-    typer.Option("--ca", help="PEM of the authority that signed its certificate, where the system knows it not."),
+    typer.Option("--ca", help="CA certificate (PEM) for the server, if the system does not already trust it."),
 ]
 
 
@@ -46,22 +46,25 @@ def add(
     secret_file: SecretFileOption = None,
     ca: AuthorityOption = None,
     virtual_host: Annotated[
-        bool, typer.Option("--virtual-host", help="Buckets are part of the host's name there, as on AWS.")
+        bool, typer.Option("--virtual-host", help="Use virtual-hosted-style addressing, as on AWS.")
     ] = False,
     node_environment: Annotated[
-        bool, typer.Option("--node-environment", help="Store no keys: each node has them in its environment.")
+        bool,
+        typer.Option("--node-environment", help="Do not store credentials: each node reads them from its environment."),
     ] = False,
     node_profile: Annotated[
-        str, typer.Option(help="Store no keys: each node has them in this profile of its AWS files.")
+        str, typer.Option(help="Do not store credentials: each node reads them from this AWS profile.")
     ] = "",
 ) -> None:
-    """Know another S3 server, or give one that is known new keys. They are kept sealed, and never shown again.
+    """Add a remote S3 server, or update its credentials. They are stored encrypted and are never shown again.
 
-    A remote where blocks of a storage class are kept gets no other endpoint.
+    The endpoint cannot be changed while the remote stores blocks of a storage class.
     """
     of_nodes = node_environment or bool(node_profile)
     if of_nodes and (profile or access_key or secret_file or (node_environment and node_profile)):
-        raise InvalidArgument("remote.keys", "keys come from one place: this machine, or the nodes")
+        raise InvalidArgument(
+            "remote.keys", "specify only one source of credentials: this machine, --node-environment or --node-profile"
+        )
     keys = None if of_nodes else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
     request = client.remotes_pb.SetRemoteRequest(
         name=name,
@@ -85,7 +88,7 @@ def add(
 
 @app.command("list", epilog="Example: dwctl remote list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List the other S3 servers that are known, without their keys."""
+    """List remote S3 servers. Secrets are not shown."""
     found = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
     columns = (
         "name",
@@ -105,8 +108,8 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl remote remove minio --yes")
 def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Forget another S3 server and its keys. Refused while a job uses it."""
-    confirm(f"Forget remote {name} and its keys?", yes=yes, name=name)
+    """Remove a remote S3 server and its credentials. Fails while a job uses it."""
+    confirm(f"Remove remote {name} and its credentials?", yes=yes, name=name)
     _ = client.change(client.remotes.RemoveRemote, client.remotes_pb.RemoveRemoteRequest(name=name))
     sink.value({"removed": name}, f"removed remote {name}")
 
@@ -127,5 +130,5 @@ def supports_of(remote: remotes_pb2.RemoteInfo) -> str:
 def keys_of(remote: remotes_pb2.RemoteInfo) -> str:
     """Where they come from, in words."""
     if remote.source == "profile":
-        return f"of each node's profile {remote.profile}"
-    return remote.access_key if remote.source == "stored" else "of each node's environment"
+        return f"from each node's profile {remote.profile}"
+    return remote.access_key if remote.source == "stored" else "from each node's environment"

@@ -21,7 +21,7 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command("list", epilog="Example: dwctl storage-class list")
 def list_(client: Client, sink: Output) -> None:
-    """List the storage classes, and how objects of each are stored in a bucket as new ones are."""
+    """List storage classes, and how each is stored in a bucket with default settings."""
     found = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
     _print(sink, found)
 
@@ -32,15 +32,16 @@ def list_(client: Client, sink: Output) -> None:
 def set_(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="The class, like GLACIER.")],
-    profile: Annotated[str, typer.Argument(help="A profile of `dwctl profile list`, or default.")] = "",
-    remote: Annotated[
-        str, typer.Option(help="REMOTE/BUCKET or REMOTE/BUCKET/PREFIX: keep the class's data there, sealed.")
-    ] = "",
+    name: Annotated[str, typer.Argument(help="The storage class, such as GLACIER.")],
+    profile: Annotated[str, typer.Argument(help="A profile from `dwctl profile list`, or default.")] = "",
+    remote: Annotated[str, typer.Option(help="REMOTE/BUCKET[/PREFIX]: store this class's data there, encrypted.")] = "",
 ) -> None:
-    """Choose how objects of a class are stored from now on. `dwctl bucket set-profile` stores anew what is there."""
+    """Set how new objects of a storage class are stored.
+
+    To convert existing objects, use `dwctl bucket set-profile`.
+    """
     if bool(profile) == bool(remote):
-        raise typer.BadParameter("say either a profile, or a place with --remote")
+        raise typer.BadParameter("specify either a profile or --remote")
     wanted = "" if profile == DEFAULT else profile
     request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
     found = client.change(client.lifecycle.SetStorageClass, request)

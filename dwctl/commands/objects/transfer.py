@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2
 
 SCHEME = "s3://"
-RemoteOption = Annotated[str, typer.Option(help="The other server, as `dwctl remote add` named it.")]
-RateOption = Annotated[str, typer.Option(help="Move at most so many bytes a second, like 50MiB.")]
+RemoteOption = Annotated[str, typer.Option(help="The remote's name, as set with `dwctl remote add`.")]
+RateOption = Annotated[str, typer.Option(help="Maximum bytes per second, such as 50MiB.")]
 
 
 def import_(
@@ -27,16 +27,16 @@ def import_(
     sink: Output,
     flags: WaitFirstJobFlags,
     source: Annotated[str, typer.Argument(help="What to copy: s3://BUCKET, or s3://BUCKET/PREFIX.")],
-    bucket: Annotated[str, typer.Argument(help="The bucket of this cluster that takes it; it must exist.")],
+    bucket: Annotated[str, typer.Argument(help="The destination bucket in this cluster. It must already exist.")],
     remote: RemoteOption,
     replace_all: Annotated[
-        bool, typer.Option("--replace-all", help="Also replace objects here that are newer than the source's.")
+        bool, typer.Option("--replace-all", help="Also replace local objects that are newer than the source.")
     ] = False,
     rate: RateOption = "",
 ) -> None:
-    """Copy a bucket of another S3 server into one of this cluster, and prove that all of it arrived.
+    """Import a bucket from another S3 server, and verify the copy.
 
-    Keys, content types, metadata and tags stay; say it again to bring what has changed since.
+    Keys, content types, metadata and tags are preserved. Rerun the command to copy later changes.
     """
     there, prefix = parse_url(source)
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": bucket, "rate": rate}
@@ -48,25 +48,29 @@ def mirror(
     client: Client,
     sink: Output,
     source: Annotated[
-        str, typer.Argument(help="The bucket to follow: s3://BUCKET, s3://BUCKET/PREFIX, or one of this cluster.")
+        str, typer.Argument(help="The source: s3://BUCKET, s3://BUCKET/PREFIX, or a bucket in this cluster.")
     ],
-    target: Annotated[str, typer.Argument(help="The bucket that is kept like it: of the other side.")],
+    target: Annotated[
+        str,
+        typer.Argument(help="The destination: a local bucket for a remote source, or s3://BUCKET for a local source."),
+    ],
     remote: RemoteOption,
-    every: Annotated[str, typer.Option(help="How often to look for changes: 30s, 10m, 1h, 1d.")] = "10m",
+    every: Annotated[str, typer.Option(help="How often to check for changes, such as 30s, 10m, 1h or 1d.")] = "10m",
     delete: Annotated[
-        bool, typer.Option("--delete", help="Delete from the mirror what is deleted from the source.")
+        bool, typer.Option("--delete", help="Delete objects from the mirror when they are deleted from the source.")
     ] = False,
     rate: RateOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Keep one bucket like another, into this cluster or out of it, until the job is cancelled.
+    """Continuously mirror a bucket to or from another S3 server.
 
-    `dwctl bucket mirrors` shows how far behind it is; `dwctl job pause`, `resume` and `cancel` steer it.
+    The mirror runs until its job is cancelled. Check its lag with `dwctl bucket mirrors`, and control it with `dwctl
+    job pause`, `resume` and `cancel`.
     """
     outward = not source.startswith(SCHEME)
     if outward != target.startswith(SCHEME):
-        raise InvalidArgument("bucket.mirror", "one side is a bucket of this cluster, the other one s3://BUCKET")
+        raise InvalidArgument("bucket.mirror", "one side must be a bucket in this cluster and the other s3://BUCKET")
     there, prefix = parse_url(target if outward else source)
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": source if outward else target}
     arguments |= {"rate": rate, "every": str(parse_duration(every))}
@@ -75,7 +79,7 @@ def mirror(
 
 
 def mirrors(client: Client, sink: Output) -> None:
-    """List the mirrors with how far each is behind its source."""
+    """List mirrors with their lag."""
     found = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
     columns = (
         "job",
@@ -109,12 +113,14 @@ def parse_url(text: str) -> tuple[str, str]:
     """(bucket, prefix) of s3://BUCKET/PREFIX. Raises InvalidArgument."""
     bucket, _, prefix = text.removeprefix(SCHEME).partition("/")
     if not text.startswith(SCHEME) or not bucket:
-        raise InvalidArgument("bucket.url", f"not a place: {text[:80]!r}", hint="write it like s3://BUCKET/PREFIX")
+        raise InvalidArgument(
+            "bucket.url", f"invalid bucket URL: {text[:80]!r}", hint="use the form s3://BUCKET/PREFIX"
+        )
     return bucket, prefix
 
 
 def lag_of(mirror: remotes_pb2.MirrorInfo) -> str:
-    return format_duration(mirror.lag_seconds) if mirror.HasField("lag_seconds") else "not in step yet"
+    return format_duration(mirror.lag_seconds) if mirror.HasField("lag_seconds") else "not synced yet"
 
 
 def add_to(app: typer.Typer) -> None:

@@ -21,16 +21,16 @@ def create(
     client: Client,
     sink: Output,
     name: NameArgument,
-    administrator: Annotated[bool, typer.Option("--admin", help="May act on every bucket.")] = False,
+    administrator: Annotated[bool, typer.Option("--admin", help="Give the user access to every bucket.")] = False,
 ) -> None:
-    """Create a user; give it keys with `dwctl key create`."""
+    """Create a user. Add access keys with `dwctl key create`."""
     made = client.change(client.stub.CreateUser, client.pb.CreateUserRequest(name=name, admin=administrator))
     sink.value(as_document(made), f"created user {made.name}\nnext: dwctl key create {made.name}")
 
 
 @app.command("list", epilog="Example: dwctl user list")
 def list_(client: Client, sink: Output) -> None:
-    """List users and their access keys (never the secrets)."""
+    """List users and their access keys. Secrets are not shown."""
     found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     rows = (
         (
@@ -49,18 +49,18 @@ def list_(client: Client, sink: Output) -> None:
 add_quota(
     app,
     "user",
-    about="Show how much the buckets of a user may hold together, or say so.",
+    about="Show or set the combined quota for a user's buckets.",
     example="dwctl user quota ann --bytes 2TiB",
 )
 
 
 @app.command(epilog="Example: dwctl user show ann")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
-    """Show a user, the user's access keys (never the secrets) and buckets."""
+    """Show a user with their access keys and buckets. Secrets are not shown."""
     found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     user = next((one for one in found if one.name == name), None)
     if user is None:
-        raise NotFound("user.not_found", f"there is no user {name}", hint="see `dwctl user list`")
+        raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
     what = "administrator" if user.admin else "user"
@@ -80,20 +80,20 @@ def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
 
 @app.command(epilog="Example: dwctl user enable ann")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
-    """Let the user in again."""
+    """Enable a disabled user."""
     _set(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl user disable ann --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Refuse all the user's keys."""
-    confirm(f"Refuse user {name} everything from now on?", yes=yes, scripts_pass=True)
+    """Disable a user. All of the user's access keys are rejected."""
+    confirm(f"Disable all access for user {name}?", yes=yes, scripts_pass=True)
     _set(client, sink, name, enabled=False)
 
 
 @app.command(epilog="Example: dwctl user delete ann --yes")
 def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Delete a user who owns no bucket, and all the user's keys."""
-    confirm(f"Delete user {name} and all its keys?", yes=yes, name=name)
+    """Delete a user and their access keys. The user must not own any buckets."""
+    confirm(f"Delete user {name} and all their access keys?", yes=yes, name=name)
     client.change(client.stub.DeleteUser, client.pb.DeleteUserRequest(name=name))
     sink.value({"deleted": name}, f"deleted user {name}")

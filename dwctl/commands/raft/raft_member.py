@@ -21,19 +21,21 @@ if TYPE_CHECKING:
 
 app = typer.Typer(
     name="member",
-    help="Who votes and who listens in a group. A change pins the group: its members are then what operators say, "
-    "until `dwctl raft member auto GROUP` leaves them to the cluster again.",
+    help=(
+        "Manage the voters and learners of a Raft group. A manual change pins the group's membership until you "
+        "run `dwctl raft member auto GROUP`."
+    ),
     no_args_is_help=True,
 )
 WAIT_SECONDS = 300.0
 POLL_SECONDS = 0.3
-NodeArgument = Annotated[str, typer.Argument(help="A node, by name or id.")]
+NodeArgument = Annotated[str, typer.Argument(help="Node name or ID.")]
 WaitFlag = Annotated[
-    bool, typer.Option("--wait/--no-wait", help="Return when the members are what was said, or at once.")
+    bool, typer.Option("--wait/--no-wait", help="Wait until the membership change is complete, or return immediately.")
 ]
-DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Say what would be done, and do nothing.")]
+DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show what would be done, without changing anything.")]
 ForceFlag = Annotated[
-    bool, typer.Option("--force", help="Also when the group would then survive the loss of fewer nodes.")
+    bool, typer.Option("--force", help="Proceed even if the group would tolerate fewer node failures.")
 ]
 
 
@@ -49,12 +51,12 @@ class ChangeFlags:
 
 @app.command("list", epilog="Example: dwctl raft member list 0")
 def list_(client: Client, sink: Output, group: GroupArgument) -> None:
-    """List a group's members and what each of them is."""
+    """List a group's members and their roles."""
     found = ask_status(client, [group])
     (shown,) = found.groups
     sink.table(raft_page.members(found), as_document(shown))
     if shown.doing and not sink.as_json:
-        sink.note(f"under way: {shown.doing}")
+        sink.note(f"in progress: {shown.doing}")
 
 
 @app.command(epilog="Example: dwctl raft member add 1 n4 --role voter")
@@ -66,25 +68,28 @@ def add(
     node: NodeArgument,
     role: Annotated[str, typer.Option(help="learner, voter or witness.")] = "learner",
 ) -> None:
-    """Give a node a replica of the group. It learns first; a voter is promoted once it has caught up."""
+    """Add a replica of the group on a node. It joins as a learner. A voter is promoted once it has caught up."""
     _change(client, sink, flags, "ADD", group, node, role)
 
 
 @app.command(epilog="Example: dwctl raft member promote 1 n4")
 def promote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
-    """Make a learner a voter, once it has caught up."""
+    """Promote a learner to voter once it has caught up."""
     _change(client, sink, flags, "PROMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member demote 1 n2")
 def demote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
-    """Make a voter a learner: it keeps its copy and no longer counts. A leader hands over first."""
+    """Demote a voter to learner.
+
+    It keeps its replica but no longer counts toward quorum. A leader transfers leadership first.
+    """
     _change(client, sink, flags, "DEMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member remove 1 n2 --dry-run")
 def remove(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
-    """Take a node's replica of the group away. A leader hands over first."""
+    """Remove a node's replica from the group. A leader transfers leadership first."""
     _change(client, sink, flags, "REMOVE", group, node)
 
 
@@ -95,10 +100,13 @@ def auto(
     flags: Annotated[ChangeFlags, "dry_run", "yes", "wait"],
     group: GroupArgument,
     voters: Annotated[
-        str, typer.Option(help="5: all voters of a shard hold its data. 3+2: two keep only its log. Default: as it is.")
+        str,
+        typer.Option(
+            help="5: all voters of a shard store its data. 3+2: two of them store only the log. Default: unchanged."
+        ),
     ] = "",
 ) -> None:
-    """Let the cluster choose the members again, spread over zones."""
+    """Return a group to automatic membership, spread across zones."""
     _change(client, sink, flags, "AUTO", group, voters=voters)
 
 
@@ -123,12 +131,12 @@ def _change(
         _show(client, plan, sink, dry_run=flags.dry_run)
         if flags.dry_run:
             return
-        confirm(f"change the members of group {group}?", yes=flags.yes)
+        confirm(f"Change the members of group {group}?", yes=flags.yes)
     request.dry_run = False
     done = client.change(client.raft.ChangeMembers, request)
     if flags.wait and done.wanted:  # a group without a leader names none
         _follow(client, done, sink)
-    summary = f"group {group}: members are {'as pinned' if done.membership == 'pinned' else 'up to the cluster'}"
+    summary = f"group {group}: membership is {'pinned' if done.membership == 'pinned' else 'automatic'}"
     sink.value(as_document(done), summary + ("" if flags.wait else "; see `dwctl raft status`"))
     for remark in () if shows_plan else done.remarks:
         sink.note(remark)
@@ -153,10 +161,14 @@ def _follow(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output
     try:
         _wait(client, done, sink)
     except KeyboardInterrupt:
-        sink.interrupted("the change of members goes on", see)
+        sink.interrupted("the membership change continues in the background", see)
         raise
     except (Unavailable, DeadlineExceeded) as error:
-        raise OutcomeUnknown("raft.members_pending", f"the change goes on unseen: {error.message}", hint=see) from error
+        raise OutcomeUnknown(
+            "raft.members_pending",
+            f"the membership change continues, but its progress is unknown: {error.message}",
+            hint=see,
+        ) from error
 
 
 def _wait(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
@@ -174,7 +186,7 @@ def _wait(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) 
             if taken_up and found.membership not in {"", done.membership}:
                 raise Conflict(
                     "raft.members_changed",
-                    f"the members of group {done.group} were changed again meanwhile",
+                    f"another request changed the membership of group {done.group} in the meantime",
                     hint=f"see `dwctl raft member list {done.group}`",
                 )
             alike = ("witness" in there.values()) == ("witness" in wanted.values())
@@ -184,8 +196,8 @@ def _wait(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) 
             if time.monotonic() > deadline:
                 raise OutcomeUnknown(
                     "raft.members_pending",
-                    f"the members are not there yet: {found.doing or 'the group has no leader'}",
-                    hint="the cluster goes on by itself; see `dwctl raft status --watch`",
+                    f"the membership change is not complete yet: {found.doing or 'the group has no leader'}",
+                    hint="the change continues in the background; see `dwctl raft status --watch`",
                 )
             step(found.doing or "waiting for the leader")
             time.sleep(POLL_SECONDS)

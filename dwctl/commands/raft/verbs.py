@@ -19,7 +19,9 @@ app = typer.Typer(no_args_is_help=True)
 app.add_typer(raft_member.app)
 GroupsArgument = Annotated[
     list[int] | None,
-    typer.Argument(min=0, max=GROUP_MAX, metavar="[GROUP]...", help="Only these groups, each in full. 0 is control."),
+    typer.Argument(
+        min=0, max=GROUP_MAX, metavar="[GROUP]...", help="Show only these groups, in detail. 0 is the control group."
+    ),
 ]
 
 
@@ -30,7 +32,7 @@ def status(
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show groups with leader, members, progress, log, snapshots on their way, and what is wrong."""
+    """Show Raft groups with their leaders, members, progress and problems. Also shows logs and snapshot transfers."""
     show_status(sink, context, groups or [], watch=watch)
 
 
@@ -39,18 +41,20 @@ def transfer(
     client: Client,
     sink: Output,
     group: GroupArgument,
-    to: Annotated[str, typer.Option(help="The voter that is to lead, by name or id; default: the fittest.")] = "",
+    to: Annotated[
+        str, typer.Option(help="Name or ID of the voter to become leader; default: the best candidate.")
+    ] = "",
 ) -> None:
-    """Hand a group's leadership to another voter; returns once that one leads."""
+    """Transfer a group's leadership to another voter. Returns once the new leader has taken over."""
     request = client.raft_pb.TransferLeadershipRequest(group=group, node=to)
     done = client.change(client.raft.TransferLeadership, request)
     names = names_of(ask_status(client, [group]))
     leader = names.get(done.leader, done.leader)
     if done.leader == done.previous:
-        text = f"group {group} was led by {leader} already"
+        text = f"{leader} is already the leader of group {group}"
     else:
         previous = names.get(done.previous, done.previous)
-        text = f"group {group} is led by {leader}, was by {previous}; it took {done.seconds * 1000:.0f} ms"
+        text = f"transferred leadership of group {group} from {previous} to {leader} in {done.seconds * 1000:.0f} ms"
     sink.value(as_document(done), text)
 
 
@@ -58,10 +62,10 @@ def transfer(
 def compact(
     sink: Output,
     group: GroupArgument,
-    node: Annotated[str, typer.Option(help="Only on this node, by name or id.")] = "",
+    node: Annotated[str, typer.Option(help="Only on this node (name or ID).")] = "",
     context: ContextOption = None,
 ) -> None:
-    """Cut a group's log now, as far as its state is durable and its followers have read it."""
+    """Compact a group's log now. Removes the entries that are in durable state and that its followers have received."""
     with admin(context) as client:
         done = client.change(client.raft.CompactGroup, client.raft_pb.CompactGroupRequest(group=group, node=node)).nodes
         names = names_of(ask_status(client, [group]))
@@ -89,6 +93,6 @@ def compact(
     if failed:
         raise DwError(
             "raft.compact_failed",
-            f"not on {', '.join(sorted(names.get(n.node, n.node) for n in failed))}: {failed[0].error}",
-            hint=f"see `dwctl raft status {group}`, then try again",
+            f"compaction failed on {', '.join(sorted(names.get(n.node, n.node) for n in failed))}: {failed[0].error}",
+            hint=f"check `dwctl raft status {group}`, then retry",
         )

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(failover_local.app)
-ToOption = Annotated[str, typer.Option(help="The region that takes the clients; else the one of highest priority.")]
+ToOption = Annotated[
+    str, typer.Option(help="The region to send clients to; default: the one with the highest priority.")
+]
 AFTER_SECONDS_MAX = 86_400
 
 
@@ -39,10 +41,15 @@ def region(
     flags: ForcibleJobFlags,
     name: RegionArgument,
     to: ToOption = "",
-    unplanned: Annotated[bool, typer.Option("--unplanned", help="It is lost: ask another to fence it.")] = False,
+    unplanned: Annotated[
+        bool, typer.Option("--unplanned", help="The region is lost: fence it from another region.")
+    ] = False,
     reason: ReasonOption = "",
 ) -> None:
-    """Send the clients of a region to another. It holds writes until that has them all, then opens as a secondary."""
+    """Fail a region's clients over to another region.
+
+    The region blocks writes until the target has caught up, then reopens as a secondary.
+    """
     kind, arguments = "region.fence" if unplanned else "region.failover", given(region=name, to=to, reason=reason)
     run_job(client, sink, kind, arguments, flags)
 
@@ -51,14 +58,20 @@ def region(
 def back(
     client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument, reason: ReasonOption = ""
 ) -> None:
-    """Give a region its clients back. The region that has them holds writes until all have arrived."""
+    """Fail clients back to their original region.
+
+    The region that serves them now blocks writes until the original has caught up.
+    """
     arguments = given(region=name, reason=reason)
     run_job(client, sink, "region.failback", arguments, flags)
 
 
 @app.command(epilog="Example: dwctl failover history --json")
 def history(client: Client, sink: Output) -> None:
-    """List the latest failovers of all kinds: the interruption (RTO), what was at risk (RPO), who and why."""
+    """List recent failovers of all kinds.
+
+    Shows the downtime (RTO), the data at risk (RPO), who started each and why.
+    """
     found = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
     columns = (
         *("began", "manner", "from", "to"),
@@ -77,16 +90,19 @@ def auto(
     client: Client,
     sink: Output,
     after_seconds: Annotated[
-        int | None, typer.Option(min=0, max=AFTER_SECONDS_MAX, help="How long a region must be down; 0 turns it off.")
+        int | None,
+        typer.Option(
+            min=0, max=AFTER_SECONDS_MAX, help="Seconds that a region must be down before failover; 0 disables it."
+        ),
     ] = None,
 ) -> None:
-    """Show or set automatic failover. It needs a majority of the regions, and moves at most one region an hour."""
+    """Show or set automatic failover. It requires a majority of regions, and fails over at most one region per hour."""
     pb = client.failover_pb
     if after_seconds is None:
         found = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
     else:
         found = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
-    state = f"on, after {format_duration(found.after_seconds)} of silence" if found.after_seconds else "off"
+    state = f"on, after {format_duration(found.after_seconds)} without a response" if found.after_seconds else "off"
     sink.value(as_document(found), f"automatic failover is {state}")
 
 
@@ -98,27 +114,27 @@ def drain(
     to: ToOption = "",
     reason: ReasonOption = "",
 ) -> None:
-    """Stop the writes of a region, and deliver all that it has taken. It goes on serving reads."""
+    """Stop writes to a region and replicate its pending changes. It keeps serving reads."""
     arguments = given(region=name, to=to, reason=reason)
     run_job(client, sink, "region.drain", arguments, flags)
 
 
 def undrain(client: Client, sink: Output, name: RegionArgument) -> None:
-    """Let a draining region take writes again. That also calls off a failover which has closed it."""
+    """Let a draining region accept writes again. This also cancels a failover that has blocked its writes."""
     found = client.change(client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name))
-    following = f"\nnext, to give it its clients: dwctl failover back {name}" if found.clients_go_to else ""
+    following = f"\nnext, to move its clients back: dwctl failover back {name}" if found.clients_go_to else ""
     sink.value(as_document(found), f"region {name} is {found.state}{following}")
 
 
 def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument) -> None:
-    """Take a drained region out of the federation, for good. One that is lost needs --force."""
+    """Permanently remove a drained region from the federation. A lost region requires --force."""
     arguments = given(region=name)
     run_job(client, sink, "region.remove", arguments, flags, destroys=name)
 
 
 def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:
     known, bound = one.HasField("rpo_seconds"), "at least " if one.at_least else ""
-    remark = " (returned)" if one.returned_unix_ms else ", not known yet" if one.at_least else ""
+    remark = " (returned)" if one.returned_unix_ms else ", not yet known" if one.at_least else ""
     return (
         *(when(one.began_unix_ms), one.manner, one.source, one.target or "-", one.outcome),
         format_duration(one.rto_seconds) if one.HasField("rto_seconds") else "-",

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import geo_pb2
 
 app = typer.Typer(no_args_is_help=True)
-dead_letters = typer.Typer(name="dead-letters", help="Changes that another region has refused.", no_args_is_help=True)
+dead_letters = typer.Typer(
+    name="dead-letters", help="Manage changes that another region rejected: list, retry.", no_args_is_help=True
+)
 app.add_typer(geo_conflict.app)
 app.add_typer(dead_letters)
 app.command(epilog=geo_bucket.EXAMPLE)(geo_bucket.bucket)
@@ -38,7 +40,7 @@ _SOUND = frozenset({"current", "sending", "throttled", "waiting"})
 
 BucketArgument = Annotated[str, typer.Argument(help="Only this bucket.", show_default=False)]
 KeyArgument = Annotated[str, typer.Argument(help="Only this key.", show_default=False)]
-RegionOption = Annotated[str, typer.Option(help="Only this other region.", show_default=False)]
+RegionOption = Annotated[str, typer.Option(help="Only this peer region.", show_default=False)]
 
 
 @app.command(epilog="Example: dwctl geo status --watch")
@@ -46,14 +48,14 @@ def status(
     sink: Output,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     check: Annotated[
-        bool, typer.Option("--check", help="Exit 1 if a link is cut, paused, far behind or has dead letters.")
+        bool, typer.Option("--check", help="Exit 1 if a link is down, paused, lagging or has dead letters.")
     ] = False,
-    max_lag: Annotated[float, typer.Option(min=0, help="The seconds of lag that --check accepts.")] = 60,
+    max_lag: Annotated[float, typer.Option(min=0, help="Maximum lag in seconds for --check.")] = 60,
     context: ContextOption = None,
 ) -> None:
-    """Show what each other region lacks of this one, and why it waits."""
+    """Show the replication backlog to each region, and what is delaying it."""
     if watch and check:
-        raise InvalidArgument("dwctl.usage", "--watch never ends, so it has no exit code", hint="leave one of them out")
+        raise InvalidArgument("dwctl.usage", "--watch and --check cannot be used together", hint="omit one of them")
     if watch:
         console, answers = sink.console(), follow(lambda: admin(context), _ask_status)
         if console.is_terminal and not sink.as_json:
@@ -74,12 +76,12 @@ def lag(
     sink: Output,
     bucket: BucketArgument = "",
     key: KeyArgument = "",
-    by_shard: Annotated[bool, typer.Option("--by-shard", help="Show each shard of a bucket by itself.")] = False,
+    by_shard: Annotated[bool, typer.Option("--by-shard", help="Show each shard of a bucket separately.")] = False,
 ) -> None:
-    """Show which buckets are behind in other regions, or which regions have the versions of one key."""
+    """Show replication lag per bucket, or which regions have a key's versions."""
     if key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
-        _print_some(sink, geo_page.changes("other region holds the bucket", changes.changes), changes)
+        _print_some(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
     else:
         found = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
         _print_some(sink, geo_page.backlogs(found), found)
@@ -89,7 +91,7 @@ def lag(
 def list_(
     client: Client, sink: Output, bucket: BucketArgument = "", key: KeyArgument = "", region: RegionOption = ""
 ) -> None:
-    """List the refused changes with their reasons. They are tried again every ten minutes, and never dropped."""
+    """List rejected changes and the reasons. They are retried every ten minutes and are never dropped."""
     found = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
     _print_some(sink, geo_page.changes("dead letters", found.changes), found)
 
@@ -102,21 +104,27 @@ def retry(
     key: KeyArgument = "",
     region: RegionOption = "",
     force: Annotated[
-        bool, typer.Option("--force", help="Also send what may have been deleted there. Quotas and locks still hold.")
+        bool,
+        typer.Option(
+            "--force", help="Also send objects that the destination may have deleted. Quotas and locks still apply."
+        ),
     ] = False,
     yes: YesFlag = False,
 ) -> None:
-    """Send refused changes again now."""
+    """Retry rejected changes now."""
     if force:
-        confirm("Objects that other regions deleted long ago may come back. Force them in?", yes=yes)
+        confirm("Objects that other regions deleted long ago may reappear. Send them anyway?", yes=yes)
     which = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
     done = client.change(client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=which, force=force))
-    sink.value(as_document(done), f"dead letters being sent again: {done.retried}\nnext: dwctl geo status")
+    sink.value(as_document(done), f"dead letters being retried: {done.retried}\nnext: dwctl geo status")
 
 
 @app.command(epilog="Example: dwctl geo verify photos --region us")
 def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "", context: ContextOption = None) -> None:
-    """Prove by Merkle roots that the regions hold the same versions; else name those that differ, and exit 1."""
+    """Verify that regions have the same versions, using Merkle roots.
+
+    If they differ, lists the differences and exits 1.
+    """
     with admin(context) as client:
         found = _compare(client, bucket, region, mend=False)
     if bucket and not found.comparisons:
@@ -124,9 +132,9 @@ def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "",
     _print_comparisons(sink, found)
     verdicts = {geo_page.comparison_state(one) for one in found.comparisons} - {"equal"}
     if verdicts == {"under way"}:
-        sink.note("nothing is lost: changes are merely under way; `dwctl geo sync --wait` waits for them")
+        sink.note("nothing is lost: changes are still in transit; run `dwctl geo sync --wait` to wait for them")
     if any(one.missing for one in found.comparisons):
-        sink.note("`dwctl geo sync --wait` has what is missing sent again")
+        sink.note("run `dwctl geo sync --wait` to resend the missing versions")
     if verdicts:
         raise typer.Exit(Exit.FAILED)
 
@@ -136,18 +144,21 @@ def sync(
     sink: Output,
     bucket: BucketArgument = "",
     region: RegionOption = "",
-    wait: Annotated[bool, typer.Option("--wait", help="Return when all that was written before has arrived.")] = False,
-    timeout: Annotated[str, typer.Option(metavar="TIME", help="When --wait gives up, like 30s or 10m.")] = "1h",
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until all earlier writes have been replicated.")] = False,
+    timeout: Annotated[str, typer.Option(metavar="TIME", help="Timeout for --wait, such as 30s or 10m.")] = "1h",
     context: ContextOption = None,
 ) -> None:
-    """Compare with the other regions now, and send again what either side has lost. Exit 1 where that is not enough."""
+    """Compare with the other regions now, and resend missing versions.
+
+    Versions are resent in both directions. Exits 1 if resending is not enough.
+    """
     began = time.monotonic()
     seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
         first = found = _compare(client, bucket, region, mend=True)
         pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
         if missing := sum(one.missing for one in first.comparisons):
-            sink.note(f"missing versions being sent again: {missing}")
+            sink.note(f"missing versions being resent: {missing}")
         while wait and (awaited := _awaited(found, first.began_unix_ms)):
             if time.monotonic() - began >= seconds:
                 raise DeadlineExceeded(
@@ -167,10 +178,15 @@ def drop_copies(
     client: Client,
     sink: Output,
     flags: JobFlags,
-    bucket: Annotated[str, typer.Argument(help="A bucket that this region was taken out of.")],
-    force: Annotated[bool, typer.Option("--force", help="Also drop copies that no holder has or remembers.")] = False,
+    bucket: Annotated[str, typer.Argument(help="A bucket that is no longer replicated to this region.")],
+    force: Annotated[
+        bool, typer.Option("--force", help="Also drop copies that the bucket's regions have no record of.")
+    ] = False,
 ) -> None:
-    """Compare this region's copies of a bucket with its holders, and drop them. That also starts by itself."""
+    """Drop this region's leftover copies of a bucket.
+
+    They are first compared with the bucket's current regions. This job also starts automatically.
+    """
     arguments = {"bucket": bucket}
     run_job(client, sink, "bucket.leave", arguments, replace(flags, force=force))
 
@@ -179,12 +195,12 @@ def drop_copies(
 def bandwidth(
     client: Client,
     sink: Output,
-    region: Annotated[str, typer.Argument(help="The destination.", show_default=False)] = "",
+    region: Annotated[str, typer.Argument(help="The destination region.", show_default=False)] = "",
     rules: Annotated[
-        list[str] | None, typer.Argument(help="Days, hours in UTC and a rate, or a rate alone; or unlimited.")
+        list[str] | None, typer.Argument(help="Each rule is days, hours (UTC) and a rate; a rate alone; or unlimited.")
     ] = None,
 ) -> None:
-    """Show or replace the limits on the bytes that this region sends. The first rule that applies holds."""
+    """Show or replace this region's outbound bandwidth limits. The first matching rule applies."""
     if rules:
         schedule = "" if rules == ["unlimited"] else "; ".join(rules)
         request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
@@ -233,7 +249,7 @@ def _awaited(found: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
         if one.trouble:
             return f"region {one.region}: {one.trouble}"
         if 0 < one.oldest_unix_ms <= began_unix_ms:
-            return f"changes of {one.bucket} to or from {one.region}: {one.missing + one.under_way}"
+            return f"changes to {one.bucket} in transit to or from {one.region}: {one.missing + one.under_way}"
     return ""
 
 
@@ -246,12 +262,14 @@ def _print_comparisons(sink: Output, found: geo_pb2.CompareRegionsReply) -> None
         print_line("")
         sink.table(geo_page.changes("differences", sorted(differences, key=lambda one: (one.bucket, one.key))), {})
     if any(one.by_rules for one in found.comparisons):
-        sink.note("roots differ where rules leave objects out: those buckets were compared version by version")
+        sink.note(
+            "roots differ where replication rules exclude objects, so those buckets were compared version by version"
+        )
     if any(one.refused for one in found.comparisons):
-        sink.note("for what is refused, see `dwctl geo dead-letters list` in the region that sends it")
+        sink.note("to see rejected changes, run `dwctl geo dead-letters list` in the sending region")
 
 
 def _print_some(sink: Output, rows: Table, found: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
     sink.table(rows, as_document(found))
     if found.more:
-        sink.note("there are more than these")
+        sink.note("more entries exist than are shown")

@@ -28,35 +28,41 @@ def bucket(
     client: Client,
     sink: Output,
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket's name.")],
-    regions: Annotated[str | None, typer.Option(help="The regions that hold its objects, like eu,us; or all.")] = None,
+    regions: Annotated[str | None, typer.Option(help="Regions that store it, such as eu,us; or all.")] = None,
     consistency: Annotated[str | None, typer.Option(help="eventual, local, quorum or strong.")] = None,
-    survive: Annotated[Survival | None, typer.Option(help="Fail unless it is strong and survives that loss.")] = None,
-    rpo: Annotated[
-        int | None, typer.Option(min=0, max=RPO_SECONDS_MAX, help="Seconds that other regions may be behind; 0: any.")
+    survive: Annotated[
+        Survival | None, typer.Option(help="Fail unless the bucket is strongly consistent and survives this loss.")
     ] = None,
-    rpo_guard: Annotated[RpoGuard | None, typer.Option(help="What becomes of writes when lag nears the RPO.")] = None,
-    read_through: Annotated[bool | None, typer.Option(help="Serve what a region lacks from one that has it.")] = None,
-    redirect: Annotated[bool | None, typer.Option(help="Answer 307 where a region does not serve a request.")] = None,
+    rpo: Annotated[
+        int | None,
+        typer.Option(min=0, max=RPO_SECONDS_MAX, help="Maximum replication lag in seconds; 0 means no limit."),
+    ] = None,
+    rpo_guard: Annotated[RpoGuard | None, typer.Option(help="Action on writes when lag nears the RPO.")] = None,
+    read_through: Annotated[bool | None, typer.Option(help="Fetch missing objects from another region.")] = None,
+    redirect: Annotated[bool | None, typer.Option(help="Redirect (307) requests that a region does not serve.")] = None,
     with_stale_copies: Annotated[
-        bool, typer.Option("--with-stale-copies", help="Add a region although it may have copies of deleted objects.")
+        bool, typer.Option("--with-stale-copies", help="Add a region even if it may have copies of deleted objects.")
     ] = False,
     relearn_without: Annotated[
-        list[str] | None, typer.Option(metavar="REGION", help="Let restarted voters go on without this lost one.")
+        list[str] | None, typer.Option(metavar="REGION", help="Let restarted voters continue without this lost region.")
     ] = None,
     yes: YesFlag = False,
 ) -> None:
-    """Show or change a bucket's regions, consistency, recovery point objective (RPO), read-through and redirects."""
+    """Show or change a bucket's replication settings.
+
+    These are its regions, consistency, recovery point objective (RPO), read-through and redirects.
+    """
     level = None if consistency is None else parse_consistency(consistency)
     named = [] if regions is None or regions == "all" else [one.strip() for one in regions.split(",")]
     pb, service = client.bucket_regions_pb, client.bucket_regions
     info = client.ask(service.GetBucketRegions, pb.GetBucketRegionsRequest(bucket=name))
     before = set(info.regions)
     if named and (left := ", ".join(sorted(before - set(named)))):
-        confirm(f"Stop serving {name} in {left}? Copies that are there stay on the devices.", yes=yes)
+        confirm(f"Stop serving {name} in {left}? Existing copies there stay on the devices.", yes=yes)
     if regions is not None and info.rules:
-        confirm(f"End the replication rules of {name}? These regions then get all of it.", yes=yes)
+        confirm(f"Remove the replication rules of {name}? These regions will then receive the whole bucket.", yes=yes)
     if lost := ", ".join(relearn_without or ()):
-        confirm(f"Go on without {lost}? If a voter has old disks, acknowledged writes can be undone.", yes=yes)
+        confirm(f"Continue without {lost}? If a voter has outdated disks, acknowledged writes can be lost.", yes=yes)
     if lost or any(one is not None for one in (regions, level, survive, rpo, rpo_guard, read_through, redirect)):
         request = pb.SetBucketRegionsRequest(
             bucket=name,
@@ -76,7 +82,7 @@ def bucket(
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
     if info.consistency == Consistency.QUORUM and info.quorum == len(info.regions) > 1:
-        sink.note("a quorum takes both regions: reads and writes fail while either is away")
+        sink.note("a quorum requires both regions: reads and writes fail while either is unavailable")
 
 
 def consistency(
@@ -85,7 +91,7 @@ def consistency(
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="The bucket's name.")],
     level: Annotated[str | None, typer.Argument(help=f"One of {', '.join(Consistency)}.")] = None,
 ) -> None:
-    """Show or change the consistency level of a bucket, as `geo bucket --consistency` does."""
+    """Show or change a bucket's consistency level. Same as `dwctl geo bucket --consistency`."""
     bucket(client, sink, name, consistency=level)
 
 
@@ -94,7 +100,7 @@ def _description(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
     growing = info.everywhere and not info.HasField("strong")
     lines = {
         "bucket": info.bucket,
-        "regions": ", ".join(info.regions) + (" (all, also those that join)" if growing else ""),
+        "regions": ", ".join(info.regions) + (" (all, including future regions)" if growing else ""),
         "consistency": info.consistency + quorum,
         "RPO": f"{info.rpo_seconds} s, guard: {info.rpo_guard}" if info.rpo_seconds else "none",
         "redirect": "on" if info.redirect else "off",
@@ -102,11 +108,13 @@ def _description(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
     }
     if info.HasField("strong"):
         strong = info.strong
-        lines["voters"] = f"{', '.join(strong.voters)} ({strong.majority} decide)"
+        lines["voters"] = f"{', '.join(strong.voters)} (quorum {strong.majority})"
         lines["survives"] = f"{'a region' if strong.survives_region else 'no region'}: {strong.survival}"
         if strong.absent:
             lines["absent"] = strong.absent
-            lines["next"] = "bring every voter back; if others wait for one that is lost, use --relearn-without REGION"
+            lines["next"] = (
+                "bring every voter back online; if voters are waiting for a lost one, pass --relearn-without REGION"
+            )
         if strong.state != "active":
-            lines[strong.state] = f"writes are refused until that is done ({strong.waits_for or 'in a moment'})"
+            lines[strong.state] = f"writes are rejected until this completes ({strong.waits_for or 'shortly'})"
     return "\n".join(f"{label:<13}{text}" for label, text in (*lines.items(), *(("rule", one) for one in info.rules)))

@@ -23,13 +23,17 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import conflicts_pb2 as pb
 
-app = typer.Typer(name="conflict", help="Writes that lost against another region's.", no_args_is_help=True)
-IdOption = Annotated[str, typer.Option("--id", help="Which conflict, where the key has several.")]
-PrefixOption = Annotated[str, typer.Option(help="Only keys that begin with this.")]
-RegionOption = Annotated[str, typer.Option(help="Only losers that were written in this region.")]
-LimitOption = Annotated[int, typer.Option(min=1, max=100_000, help="At most so many conflicts.")]
-HookOption = Annotated[str, typer.Option(help="For merged: REMOTE or REMOTE/PATH, instead of the bucket's hook.")]
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="List what would be resolved; change nothing.")]
+app = typer.Typer(name="conflict", help="Inspect and resolve write conflicts between regions.", no_args_is_help=True)
+IdOption = Annotated[str, typer.Option("--id", help="Conflict ID, if the key has several conflicts.")]
+PrefixOption = Annotated[str, typer.Option(help="Only keys with this prefix.")]
+RegionOption = Annotated[str, typer.Option(help="Only conflicting versions written in this region.")]
+LimitOption = Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of conflicts.")]
+HookOption = Annotated[
+    str, typer.Option(help="For `merged`: use the hook at REMOTE or REMOTE/PATH instead of the bucket's hook.")
+]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="List what would be resolved, without changing anything.")
+]
 
 
 class Side(StrEnum):
@@ -49,17 +53,17 @@ class Choice(StrEnum):
 
 
 _QUESTIONS = {
-    Choice.CURRENT: "Delete the losing write",
-    Choice.LOSER: "Overwrite the current object with the losing write",
-    Choice.BOTH: "Make a new object of the losing write",
-    Choice.MERGED: "Replace both writes with the answer of the hook",
+    Choice.CURRENT: "Delete the conflicting version",
+    Choice.LOSER: "Overwrite the current object with the conflicting version",
+    Choice.BOTH: "Save the conflicting version as a new object",
+    Choice.MERGED: "Replace both versions with the hook's response",
 }
 _MEANINGS: dict[str, str] = {
     Strategy.LAST_WRITER: "the later write wins, and the other is kept for {days} days",
     Strategy.PRIORITY: "the region with the higher priority wins, and the other write is kept for {days} days",
-    Strategy.MANUAL: "the later write is served, and the other waits for an operator",
-    Strategy.MERGE: "the hook {hook} makes one object of both writes",
-    Strategy.KEEP_ALL: "the later write wins, and the other gets a key of its own",
+    Strategy.MANUAL: "the later write is served, and the other is kept until an operator resolves the conflict",
+    Strategy.MERGE: "the hook {hook} merges both writes into one object",
+    Strategy.KEEP_ALL: "the later write wins, and the other is saved under a new key",
 }
 
 
@@ -67,14 +71,16 @@ _MEANINGS: dict[str, str] = {
 def list_(
     client: Client,
     sink: Output,
-    bucket: Annotated[str, typer.Argument(help="The bucket; without one, all are counted.")] = "",
+    bucket: Annotated[str, typer.Argument(help="The bucket. If omitted, shows conflict counts for all buckets.")] = "",
     prefix: PrefixOption = "",
     region: RegionOption = "",
     limit: LimitOption = 1_000,
 ) -> None:
-    """List the open conflicts of a bucket, or the buckets that have some."""
+    """List a bucket's open conflicts, or the buckets that have conflicts."""
     if not bucket and (prefix or region):
-        raise InvalidArgument("dwctl.conflict_filter", "--prefix and --region need a bucket", hint="name one")
+        raise InvalidArgument(
+            "dwctl.conflict_filter", "--prefix and --region require a bucket", hint="specify a bucket"
+        )
     if not bucket:
         counts = client.ask(client.conflicts.CountConflicts, client.conflicts_pb.CountConflictsRequest())
         heads = ("bucket", Column(name="open", is_number=True), Column(name="size", is_number=True), "strategy")
@@ -87,7 +93,7 @@ def list_(
     document = {"conflicts": [as_document(one) for one in found[:limit]], "more": len(found) > limit}
     sink.table(table("conflicts", columns, rows), document)
     if len(found) > limit:
-        sink.note("there are more: raise --limit, or narrow them down with --prefix")
+        sink.note("more conflicts exist; raise --limit, or filter with --prefix")
 
 
 @app.command(epilog="Example: dwctl geo conflict show photos 2026/index.json")
@@ -99,27 +105,31 @@ def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument,
     for sign, name, side in sides:
         facts = (_in_a_cell(side), side.etag and f"etag {side.etag}", side.checksum)
         lines.append(f"{sign} {name:<8} {', '.join(filter(None, facts))}")
-    lines += ["", "metadata:" if found.differing else "metadata: the same"]
+    lines += ["", "metadata:" if found.differing else "metadata: identical"]
     for name in found.differing:
         lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
     compared = difflib.ndiff(_preview(found.current), _preview(found.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
     sink.value(as_document(found), "\n".join(map(visible, lines)))
     which = f"{bucket} {shell_word(key)} --id {found.id} --seen {found.seen}"
-    sink.note(f"next: dwctl geo conflict resolve {which} --keep SIDE, which is current, loser, both or merged")
+    sink.note(
+        f"next: dwctl geo conflict resolve {which} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
+    )
 
 
-@app.command(epilog="Example: dwctl geo conflict get photos 2026/index.json lost.json --side loser")
+@app.command(epilog="Example: dwctl geo conflict get photos 2026/index.json lost.json --side loser")  # stored text
 def get(
     client: Client,
     sink: Output,
     bucket: BucketArgument,
     key: KeyArgument,
-    file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
-    side: Annotated[Side, typer.Option(help="Which side to fetch.")] = Side.LOSER,
+    file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")] = "-",
+    side: Annotated[
+        Side, typer.Option(help="Which side to download; `loser` is the conflicting version.")
+    ] = Side.LOSER,
     id_: IdOption = "",
 ) -> None:
-    """Fetch the bytes of one side of a conflict."""
+    """Download one side of a conflict."""
     request = client.conflicts_pb.GetConflictSideRequest(bucket=bucket, key=key, id=id_, current=side is Side.CURRENT)
     download(client.stream(client.conflicts.GetConflictSide, request), bucket, key, file, sink)
 
@@ -129,12 +139,19 @@ def resolve(
     client: Client,
     sink: Output,
     bucket: BucketArgument,
-    keep: Annotated[Choice, typer.Option(help="What stays. With both, the loser gets a key of its own.")],
-    key: Annotated[str, typer.Argument(help="The object's key; or say --all.")] = "",
+    keep: Annotated[
+        Choice,
+        typer.Option(help="Which side to keep. `loser` is the conflicting version; `both` saves it under a new key."),
+    ],
+    key: Annotated[str, typer.Argument(help="The object's key. Omit it when you pass --all.")] = "",
     id_: IdOption = "",
-    seen: Annotated[str, typer.Option(help="As `show` printed it: refuse if the object was changed since.")] = "",
-    suffix: Annotated[str, typer.Option(help="Ends the loser's new key, instead of .conflict-REGION-ID.")] = "",
-    all_: Annotated[bool, typer.Option("--all", help="All conflicts that --prefix and --region let through.")] = False,
+    seen: Annotated[str, typer.Option(help="The value printed by `show`. Fails if the object has changed since.")] = "",
+    suffix: Annotated[
+        str, typer.Option(help="Suffix for the conflicting version's new key, instead of .conflict-REGION-ID.")
+    ] = "",
+    all_: Annotated[
+        bool, typer.Option("--all", help="Resolve all conflicts that match --prefix and --region.")
+    ] = False,
     prefix: PrefixOption = "",
     region: RegionOption = "",
     limit: LimitOption = 10_000,
@@ -142,16 +159,16 @@ def resolve(
     dry_run: DryRunOption = False,
     yes: YesFlag = False,
 ) -> None:
-    """Close conflicts in all regions. One whose object changes meanwhile stays open."""
+    """Resolve conflicts in all regions. A conflict stays open if its object changes in the meantime."""
     if all_ == bool(key) or any((id_, seen) if all_ else (prefix, region)):
-        hint = "--id and --seen go with a key; --prefix and --region go with --all"
-        raise InvalidArgument("dwctl.conflict_filter", "name either one key or --all", hint=hint)
+        hint = "--id and --seen require a key; --prefix and --region require --all"
+        raise InvalidArgument("dwctl.conflict_filter", "specify either one key or --all", hint=hint)
     found = (
         list(islice(_matching(client, bucket, prefix, region), limit + 1)) if all_ else [_one(client, bucket, key, id_)]
     )
     found, more = found[:limit], len(found) > limit
     if found and not dry_run:
-        confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts of {bucket}?", yes=yes)
+        confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts in {bucket}?", yes=yes)
     requests = [
         client.conflicts_pb.ResolveConflictRequest(
             bucket=bucket, key=one.key, id=one.id, seen=seen or one.seen, keep=keep.value, suffix=suffix, hook=hook
@@ -166,18 +183,18 @@ def replay(
     client: Client,
     sink: Output,
     bucket: BucketArgument,
-    key: Annotated[str, typer.Argument(help="The key whose latest decision is repeated, as `log` lists it.")],
-    id_: Annotated[str, typer.Option("--id", help="An earlier decision about that key.")] = "",
+    key: Annotated[str, typer.Argument(help="The key whose latest decision to repeat, as listed by `log`.")],
+    id_: Annotated[str, typer.Option("--id", help="ID of an earlier decision for that key.")] = "",
     prefix: PrefixOption = "",
     limit: LimitOption = 10_000,
     hook: HookOption = "",
     dry_run: DryRunOption = False,
     yes: YesFlag = False,
 ) -> None:
-    """Repeat a decision on the open conflicts between the same two regions.
+    """Apply an earlier decision to open conflicts between the same two regions.
 
-    Where one region's side was kept, that region's side is kept again, be it the current one or the loser. Keys that
-    were written or deleted after their conflict are left alone.
+    If the decision kept one region's side, that region's side is kept again, whether it is the current or the
+    conflicting version. Keys that were written or deleted after their conflict are skipped.
     """
     model = _decision(client, bucket, key, id_)
     regions = {model.loser_region, model.current_region}
@@ -192,14 +209,14 @@ def replay(
         for one in found[:limit]
     ]
     if requests and not dry_run:
-        what = f"Keep only the side of region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
-        confirm(f"{what} in all regions, for {len(requests)} of the conflicts of {bucket}?", yes=yes)
+        what = f"Keep only the version from region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
+        confirm(f"{what} in all regions, for {len(requests)} of the conflicts in {bucket}?", yes=yes)
     _carry_out(client, sink, requests, bulk=True, more=len(found) > limit, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict log photos")
 def log(client: Client, sink: Output, bucket: BucketArgument) -> None:
-    """List the latest decisions that were made in this region, and who made them."""
+    """List recent conflict decisions made in this region, and who made them."""
     request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
     found = client.ask(client.conflicts.ListConflictDecisions, request)
     rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _kept(d)) for d in found.decisions)
@@ -216,24 +233,26 @@ def strategy(
         Strategy | None, typer.Argument(metavar="[STRATEGY]", help=f"One of {', '.join(Strategy)}.")
     ] = None,
     hook: Annotated[str, typer.Option(help="For merge: REMOTE or REMOTE/PATH. Add the remote in every region.")] = "",
-    keep_days: Annotated[int | None, typer.Option(min=1, max=3_650, help="How long a loser is kept.")] = None,
+    keep_days: Annotated[int | None, typer.Option(min=1, max=3_650, help="Days to keep a conflicting version.")] = None,
     yes: YesFlag = False,
 ) -> None:
-    """Show or set what becomes of a bucket's conflicts, in all regions. It applies to open ones too."""
+    """Show or set a bucket's conflict resolution strategy. It applies in all regions, and also to open conflicts."""
     messages = client.conflicts_pb
     if name or hook or keep_days:
-        confirm(f"Apply this to all conflicts of {bucket}, the open ones too?", yes=yes)
+        confirm(f"Apply this strategy to all conflicts in {bucket}, including open ones?", yes=yes)
         request = messages.SetConflictStrategyRequest(bucket=bucket, strategy=name, hook=hook, keep_days=keep_days)
         found = client.change(client.conflicts.SetConflictStrategy, request)
     else:
         found = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
     meaning = _MEANINGS.get(found.strategy, "").format(days=found.keep_days, hook=found.hook)
-    arbiter = f"region {found.arbiter} carries it out" if found.arbiter else "no region is active to carry it out"
+    arbiter = (
+        f"region {found.arbiter} applies the strategy" if found.arbiter else "no active region can apply the strategy"
+    )
     sink.value(as_document(found), f"{bucket}: {found.strategy}: {meaning}; {arbiter}")
     if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
-        sink.note("a loser is kept even if a client deletes it in a region that is cut off or lags")
+        sink.note("a conflicting version is kept even if a client deletes it in a disconnected or lagging region")
     elif name is Strategy.MANUAL:
-        sink.note("losers take space until they are resolved, and count against quotas")
+        sink.note("conflicting versions use space and count toward quotas until they are resolved")
 
 
 def _carry_out(
@@ -256,11 +275,11 @@ def _carry_out(
     document = {"conflicts": [dict(zip(columns, row, strict=True)) for row in results], "refused": left, "more": more}
     sink.table(table("conflicts", columns, results), document)
     if not results:
-        sink.note("no open conflict matches")
+        sink.note("no matching open conflicts")
     if more:
-        sink.note("there are more: run it again, or raise --limit")
+        sink.note("more conflicts remain; rerun the command, or raise --limit")
     if left:
-        sink.note(f"{left} of {len(results)} were refused: `dwctl geo conflict show` tells how they stand")
+        sink.note(f"{left} of {len(results)} were rejected; run `dwctl geo conflict show` to see their status")
         raise typer.Exit(1)
 
 
@@ -269,8 +288,8 @@ def _decision(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictOut
     for one in client.ask(client.conflicts.ListConflictDecisions, request).decisions:
         if one.key == key and id_ in {"", one.id}:
             return one
-    hint = f"ask the region that made it: `dwctl geo conflict log {bucket}` shows what each remembers"
-    raise NotFound("dwctl.no_such_decision", "this region remembers no such decision", hint=hint)
+    hint = f"run `dwctl geo conflict log {bucket}` in each region to find the one that made the decision"
+    raise NotFound("dwctl.no_such_decision", "this region has no record of that decision", hint=hint)
 
 
 def _like(model: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
@@ -305,7 +324,7 @@ def _outlook(conflict: pb.ConflictInfo) -> str:
 
 
 def _kept(outcome: pb.ConflictOutcome) -> str:
-    return f"kept {outcome.kept}" + (f", the loser as {outcome.new_key}" if outcome.new_key else "")
+    return f"kept {outcome.kept}" + (f", saved the conflicting version as {outcome.new_key}" if outcome.new_key else "")
 
 
 def _preview(side: pb.ConflictSide) -> list[str]:

@@ -25,10 +25,10 @@ app = typer.Typer(no_args_is_help=True)
 PRIORITY_MAX = 1_000_000
 EndpointsOption = Annotated[
     list[str] | None,
-    typer.Option("--endpoint", help="HOST:PORT that leads to `listen.regions` of a node; name several."),
+    typer.Option("--endpoint", help="HOST:PORT that reaches a node's `listen.regions` listener. Specify several."),
 ]
-UntriedFlag = Annotated[bool, typer.Option("--untried", help="Do not try the endpoints from here first.")]
-_PRIORITY = typer.Option(min=0, max=PRIORITY_MAX, help="The region with the higher one is preferred.")
+UntriedFlag = Annotated[bool, typer.Option("--untried", help="Skip the connectivity test of the endpoints.")]
+_PRIORITY = typer.Option(min=0, max=PRIORITY_MAX, help="Regions with a higher priority are preferred.")
 
 
 @app.command(epilog="Example: dwctl region init eu --endpoint eu1.example.com:7410 --endpoint eu2.example.com:7410")
@@ -41,8 +41,11 @@ def init(
     untried: UntriedFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Make this cluster the first region of a new federation. It keeps that name, and can join no other."""
-    confirm(f"Make this cluster region {name} of a new federation, for good?", yes=yes)
+    """Create a federation with this cluster as its first region.
+
+    The region cannot be renamed and cannot join another federation.
+    """
+    confirm(f"Create a new federation with this cluster as region {name}? This cannot be undone.", yes=yes)
     request = client.regions_pb.InitRegionRequest(name=name, endpoints=endpoints, priority=priority, untried=untried)
     made = client.change(client.regions.InitRegion, request)
     sink.value(as_document(made), f"{_in_a_line(made)}\nnext: dwctl region invite NAME")
@@ -54,31 +57,41 @@ def invite(
     client: Client,
     sink: Output,
     name: RegionArgument,
-    witness: Annotated[bool, typer.Option("--witness", help="It votes, and stores nothing.")] = False,
+    witness: Annotated[
+        bool, typer.Option("--witness", help="Invite a witness region, which votes but stores no data.")
+    ] = False,
     priority: Annotated[int, _PRIORITY] = 0,
-    minutes: Annotated[int, typer.Option(min=1, max=7 * 24 * 60, help="How long the token lasts.")] = 60,
+    minutes: Annotated[int, typer.Option(min=1, max=7 * 24 * 60, help="Minutes until the token expires.")] = 60,
 ) -> None:
-    """Print the token with which one cluster joins. Whoever has it can get all keys and objects: keep it secret."""
+    """Create a token that lets one cluster join the federation.
+
+    Keep it secret: it gives access to all keys and objects.
+    """
     request = client.regions_pb.InviteRegionRequest(name=name, witness=witness, priority=priority, minutes=minutes)
     made = client.change(client.regions.InviteRegion, request)
     sink.value(as_document(made), made.token)
-    sink.note(f"good until {when(made.expires_unix_ms)}; next, at the new cluster: dwctl region join --token-file FILE")
+    sink.note(
+        f"valid until {when(made.expires_unix_ms)}; next, on the new cluster: dwctl region join --token-file FILE"
+    )
 
 
 @app.command(epilog="Example: dwctl region join --token-file us.token --endpoint us1.example.com:7410")
 def join(
     sink: Output,
-    token_file: Annotated[str, typer.Option(help="A file with the token; - is standard input.")],
+    token_file: Annotated[str, typer.Option(help="File that contains the token; - reads standard input.")],
     endpoints: EndpointsOption = None,
     untried: UntriedFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
     context: ContextOption = None,
 ) -> None:
-    """Make this cluster a region. Users, keys, buckets and objects then travel both ways; users of one name are one."""
+    """Join this cluster to a federation as a new region.
+
+    Users, keys, buckets and objects then replicate in both directions. Users with the same name are merged.
+    """
     if not token_file:
-        raise NotFound("remote.secret_file", "--token-file is empty", hint="name a file, or - for standard input")
-    confirm("Share all users, keys, buckets and objects with the federation, for good?", yes=yes)
+        raise NotFound("remote.secret_file", "--token-file is empty", hint="specify a file, or - for standard input")
+    confirm("Share all users, keys, buckets and objects with the federation? This cannot be undone.", yes=yes)
     with admin(context) as client:
         token = read_option_secret(
             "--token-file", token_file, code="remote.secret_file", code_if_empty="token.malformed"
@@ -104,17 +117,22 @@ def seed(
     client: Client,
     sink: Output,
     flags: JobFlags,
-    serve_now: Annotated[bool, typer.Option("--serve-now", help="Take clients with whatever has arrived.")] = False,
+    serve_now: Annotated[
+        bool, typer.Option("--serve-now", help="Start serving clients before seeding is complete.")
+    ] = False,
 ) -> None:
-    """Follow the seeding of this new region until it is ready for clients, or start that job again."""
+    """Follow or restart the seeding of this new region. Waits until the region is ready for clients."""
     arguments = {"serve": "now"} if serve_now else {}
     run_job(client, sink, "region.seed", arguments, replace(flags, yes=flags.yes or not serve_now, force=serve_now))
 
 
 @app.command(epilog="Example: dwctl region secede --context us")
 def secede(client: Client, sink: Output, yes: YesFlag = False) -> None:
-    """Let this region, which was removed, serve its copies again as a federation of its own."""
-    confirm("Serve again, alone, also to keys that the other regions have revoked since the removal?", yes=yes)
+    """Detach this removed region, so that it serves its data as a separate federation."""
+    confirm(
+        "Serve as a separate federation? Keys that other regions revoked after the removal will still work here.",
+        yes=yes,
+    )
     made = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
     sink.value(as_document(made), f"{_in_a_line(made)}\nnext, to see whose keys work here: dwctl user list")
 
@@ -123,14 +141,17 @@ def secede(client: Client, sink: Output, yes: YesFlag = False) -> None:
 def believe(
     client: Client,
     sink: Output,
-    fingerprint: Annotated[str, typer.Argument(help="As the error federation.unvouched gives it.")],
+    fingerprint: Annotated[str, typer.Argument(help="The fingerprint from the federation.unvouched error.")],
     yes: YesFlag = False,
 ) -> None:
-    """Take a witness's word for one change of members, when the regions that could confirm it are lost."""
+    """Accept a membership change that only a witness reports.
+
+    Use this when the regions that could confirm the change are lost.
+    """
     if not re.fullmatch(r"[0-9a-f]{32}", fingerprint):
-        hint = "copy it from the error federation.unvouched"
-        raise InvalidArgument("dwctl.fingerprint", "a fingerprint has 32 hexadecimal digits", hint=hint)
-    confirm("A witness that lies gets all keys and objects by this. Believe it?", yes=yes)
+        hint = "copy it from the federation.unvouched error"
+        raise InvalidArgument("dwctl.fingerprint", "the fingerprint must be 32 hexadecimal digits", hint=hint)
+    confirm("If the witness is compromised, this gives it access to all keys and objects. Trust it?", yes=yes)
     request = client.regions_pb.BelieveRosterRequest(fingerprint=fingerprint)
     found = client.change(client.regions.BelieveRoster, request)
     sink.value(as_document(found), "\n".join(map(_in_a_line, found.regions)))
@@ -138,7 +159,7 @@ def believe(
 
 @app.command("list", epilog="Example: dwctl region list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List the regions, and whether each answers this one."""
+    """List regions and whether each is reachable from this one."""
     found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     columns = (
         "region",
@@ -155,7 +176,7 @@ def list_(client: Client, sink: Output) -> None:
     )
     sink.table(table("regions", columns, rows), as_document(found))
     if not found.regions:
-        sink.note("this cluster is in no federation; `dwctl region init NAME` founds one")
+        sink.note("this cluster is not in a federation; to create one, run `dwctl region init NAME`")
 
 
 @app.command(epilog="Example: dwctl region show us")
@@ -165,7 +186,7 @@ def show(sink: Output, name: RegionArgument, context: ContextOption = None) -> N
         found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions
     region = next((one for one in reversed(found) if one.name == name), None)
     if region is None:
-        raise NotFound("geo.no_such_region", f"there is no region {name!r}", hint="`dwctl region list` shows them")
+        raise NotFound("geo.no_such_region", f"region {name!r} not found", hint="run `dwctl region list`")
     facts = {
         "role": _role(region),
         "cluster": region.cluster,
@@ -174,7 +195,7 @@ def show(sink: Output, name: RegionArgument, context: ContextOption = None) -> N
         "S3": region.s3_url or "-",
         "labels": ", ".join(region.labels) or "-",
         "authorities": ", ".join(region.authorities),
-        "answers": _answers(region),
+        "responds": _answers(region),
     }
     lines = (f"  {fact:<12} {value}" for fact, value in facts.items())
     sink.value(as_document(region), "\n".join((_in_a_line(region), *lines)))
@@ -188,11 +209,16 @@ def set_(
     endpoints: EndpointsOption = None,
     priority: Annotated[int | None, _PRIORITY] = None,
     s3_url: Annotated[
-        str | None, typer.Option(help="Where clients are redirected to, like https://s3.eu.example.")
+        str | None, typer.Option(help="URL to redirect clients to, such as https://s3.eu.example.")
     ] = None,
-    labels: Annotated[list[str] | None, typer.Option("--label", help="Any text; name all that it is to have.")] = None,
+    labels: Annotated[
+        list[str] | None, typer.Option("--label", help="A free-form label; repeatable. Replaces all existing labels.")
+    ] = None,
 ) -> None:
-    """Change a region's endpoints, priority, S3 URL or labels. After a move, run it in the region that moved."""
+    """Change a region's endpoints, priority, S3 URL or labels.
+
+    If a region's addresses have changed, run this in that region.
+    """
     request = client.regions_pb.SetRegionRequest(
         name=name, endpoints=endpoints, priority=priority, labels=labels, s3_url=s3_url
     )
@@ -202,25 +228,28 @@ def set_(
 
 @app.command(epilog="Example: dwctl region pause us --yes")
 def pause(client: Client, sink: Output, name: RegionArgument, yes: YesFlag = False) -> None:
-    """Let no objects travel to or from a region. It goes on serving; users, keys and buckets go on travelling."""
+    """Pause object replication to and from a region.
+
+    The region keeps serving, and users, keys and buckets still replicate.
+    """
     confirm(f"Stop replicating objects to and from region {name}?", yes=yes)
     _set_paused(client, sink, name, paused=True)
 
 
 @app.command(epilog="Example: dwctl region resume us")
 def resume(client: Client, sink: Output, name: RegionArgument) -> None:
-    """Let objects travel to and from a paused region again."""
+    """Resume object replication to and from a paused region."""
     _set_paused(client, sink, name, paused=False)
 
 
 @app.command(epilog="Example: dwctl region accounts")
 def accounts(client: Client, sink: Output) -> None:
-    """Tell whether the other regions have the same users, keys and buckets, and which bucket names clash."""
+    """Check that all regions have the same users, keys and buckets. Also lists conflicting bucket names."""
     found = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
-    differing = "some users, keys or buckets are still on their way"
+    differing = "some users, keys or buckets are still replicating"
     lines = [
         *(
-            f"{r.region}: {r.trouble or ('the same users, keys and buckets' if r.equal else differing)}"
+            f"{r.region}: {r.trouble or ('users, keys and buckets are in sync' if r.equal else differing)}"
             for r in found.regions
         ),
         *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in found.buckets),
@@ -232,29 +261,35 @@ def accounts(client: Client, sink: Output) -> None:
 def merge_bucket(
     client: Client,
     sink: Output,
-    bucket: Annotated[str, typer.Argument(help="A name that `dwctl region accounts` lists.")],
+    bucket: Annotated[str, typer.Argument(help="A bucket name listed by `dwctl region accounts`.")],
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Merge the buckets that regions made under one name. This region's owner and settings stay."""
+    """Merge buckets that were created with the same name in different regions.
+
+    This region's owner and settings are kept.
+    """
     request = client.regions_pb.MergeBucketRequest
     plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
     lines = [
-        f"the objects of {one.owner}'s bucket {bucket} from region {one.made_in} go to {plan.owner}'s bucket here"
-        + (f"; it differs in: {', '.join(one.differences)}" if one.differences else "")
+        (
+            f"objects in {one.owner}'s bucket {bucket} from region {one.made_in} move to {plan.owner}'s bucket in "
+            "this region"
+        )
+        + (f"; differences: {', '.join(one.differences)}" if one.differences else "")
         for one in plan.merged
     ]
-    lines.append("this region's policy and lifecycle rules then apply to them; a former owner's notifications end")
-    lines.append("a key that both buckets have written or deleted becomes a conflict, which the later change wins")
+    lines.append("this region's policy and lifecycle rules will apply to them, and a former owner's notifications stop")
+    lines.append("a key that was written or deleted in both buckets becomes a conflict, and the later change wins")
     if dry_run:
         sink.value(as_document(plan), "\n".join(lines))
         return
     for line in lines:
         sink.note(line)
-    confirm(f"Merge the buckets named {bucket}? That cannot be undone.", yes=yes)
+    confirm(f"Merge the buckets named {bucket}? This cannot be undone.", yes=yes)
     made = client.change(client.regions.MergeBucket, request(bucket=bucket))
     sink.value(
-        as_document(made), f"the buckets named {bucket} are merged; `dwctl geo lag {bucket}` follows their objects"
+        as_document(made), f"merged the buckets named {bucket}; track object replication with `dwctl geo lag {bucket}`"
     )
 
 
@@ -265,7 +300,9 @@ def _set_paused(client: Client, sink: Output, name: str, *, paused: bool) -> Non
 
 def _note_ignored(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
     if endpoints and set(endpoints) != set(region.endpoints):
-        sink.note(f"it was a region already and keeps its endpoints; see `dwctl region set {region.name}`")
+        sink.note(
+            f"this cluster is already a region, so its endpoints were not changed; see `dwctl region set {region.name}`"
+        )
 
 
 def _in_a_line(region: regions_pb2.RegionInfo) -> str:

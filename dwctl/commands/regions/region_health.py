@@ -20,10 +20,13 @@ if TYPE_CHECKING:
 
 def health(
     sink: Output,
-    watch: Annotated[bool, typer.Option("--watch", help="Show it anew every second.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Refresh every second.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show the health of each region as all others see it, with the evidence, and the kind of any partition."""
+    """Show each region's health as seen by the other regions.
+
+    Includes the evidence and the type of any network partition.
+    """
     if not watch:
         with admin(context) as client:
             _print(sink, _ask(client))
@@ -77,6 +80,6 @@ def _row(region: RegionHealth) -> tuple[str, ...]:
 
 
 def _findings(found: ShowRegionHealthReply) -> list[str]:
-    lost = f"; out of reach: {', '.join(found.out_of_reach)}" if found.out_of_reach else ""
+    lost = f"; unreachable: {', '.join(found.out_of_reach)}" if found.out_of_reach else ""
     evidence = (f"{region.name}: {line}" for region in found.regions for line in region.evidence)
-    return [f"partition, as {found.seen_from} sees it: {found.partition}{lost}", *evidence]
+    return [f"partition as seen from {found.seen_from}: {found.partition}{lost}", *evidence]

@@ -15,12 +15,14 @@ from dwd.base.policy import TIERS
 
 TIER_SETTING = "blocks.tier"
 
-app = typer.Typer(name="tier", help="The customer tier, which gives settings their defaults.", no_args_is_help=True)
+app = typer.Typer(
+    name="tier", help="Show or set the customer tier, which determines setting defaults.", no_args_is_help=True
+)
 
 
 @app.command(epilog="Example: dwctl cluster tier show")
 def show(client: Client, sink: Output) -> None:
-    """Show the tier, and the values that come from it."""
+    """Show the tier and the settings that it determines."""
     found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
     tier = next(one for one in found.settings if one.name == TIER_SETTING)
     given = [one for one in found.settings if one.source == "tier"]
@@ -38,7 +40,7 @@ def set_(
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Change the tier. It first shows every setting that follows, and how buckets will store new objects."""
+    """Change the tier. First shows every affected setting, and how buckets will store new objects."""
     request = client.settings_pb.SettingsChangeRequest(reason=reason)
     request.wishes.add(name=TIER_SETTING, value=tier)
     question = f"Change the tier to {tier}?"

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
-SettingArgument = Annotated[str, typer.Argument(help="The setting, as `dwctl settings list` names it.")]
+SettingArgument = Annotated[str, typer.Argument(help="Setting name from `dwctl settings list`.")]
 OneSettingArgument = Annotated[str, typer.Argument(help="Only this setting.")]
 
 
@@ -38,21 +38,21 @@ OneSettingArgument = Annotated[str, typer.Argument(help="Only this setting.")]
 class Scope:
     """What a value holds for. With nothing named, that is the cluster."""
 
-    node: Annotated[str, typer.Option(help="For this node alone.")] = ""
-    bucket: Annotated[str, typer.Option(help="For this bucket alone.")] = ""
-    region: Annotated[str, typer.Option(help="For what is sent to this region alone.")] = ""
+    node: Annotated[str, typer.Option(help="Scope to this node.")] = ""
+    bucket: Annotated[str, typer.Option(help="Scope to this bucket.")] = ""
+    region: Annotated[str, typer.Option(help="Scope to data sent to this region.")] = ""
 
 
 @app.command("list", epilog="Example: dwctl settings list --changed; dwctl settings list --node n2")
 def list_(
     client: Client,
     sink: Output,
-    changed: Annotated[bool, typer.Option("--changed", help="Only what is not as it is by default.")] = False,
+    changed: Annotated[bool, typer.Option("--changed", help="Only settings that differ from their defaults.")] = False,
     scope: Scope = Scope(),
 ) -> None:
-    """List the settings of the cluster: each value, and where it comes from.
+    """List cluster settings with their values and sources.
 
-    What each node's own file says is in `dwctl config show`.
+    For the settings in a node's configuration file, use `dwctl config show`.
     """
     request = client.settings_pb.ListClusterSettingsRequest(**asdict(scope))
     found = client.ask(client.settings.ListClusterSettings, request)
@@ -60,14 +60,14 @@ def list_(
     rows = [(one.name, one.scope or "cluster", one.source, one.value) for one in shown]
     document = {**as_document(found), "settings": [as_document(one) for one in shown]}
     sink.table(table("settings", ("setting", "for", Column(name="from", rank=1), "value"), rows), document)
-    sink.note(f"version {found.version}; `dwctl settings explain SETTING` tells more")
+    sink.note(f"version {found.version}; run `dwctl settings explain SETTING` for details")
 
 
 @app.command(epilog="Example: dwctl settings get scrub.period; dwctl settings get heal.pace --node n2")
 def get(client: Client, sink: Output, setting: SettingArgument, scope: Scope = Scope()) -> None:
-    """Print the value that holds, and nothing else."""
+    """Print only the effective value of a setting."""
     if not setting:
-        raise InvalidArgument("settings.unknown", "no setting is named", hint="`dwctl settings list` shows them")
+        raise InvalidArgument("settings.unknown", "the setting name is empty", hint="run `dwctl settings list`")
     request = client.settings_pb.ListClusterSettingsRequest(name=setting, **asdict(scope))
     found = client.ask(client.settings.ListClusterSettings, request)
     sink.value({**as_document(found.settings[0]), "version": found.version}, found.settings[0].value)
@@ -80,16 +80,16 @@ def get(client: Client, sink: Output, setting: SettingArgument, scope: Scope = S
 def set_(
     client: Client,
     sink: Output,
-    values: Annotated[list[str], typer.Argument(help="SETTING VALUE, or any number of SETTING=VALUE.")],
+    values: Annotated[list[str], typer.Argument(help="SETTING VALUE, or one or more SETTING=VALUE pairs.")],
     scope: Scope = Scope(),
     reason: ReasonOption = "",
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Change settings, all of them or none, and tell on which nodes they took effect.
+    """Change settings atomically, and report which nodes applied them.
 
-    It asks first only where a value does something that no rollback takes back.
+    Prompts for confirmation only if a change has effects that a rollback cannot undo.
     """
     pairs = _pairs(values)
     request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
@@ -102,14 +102,14 @@ def set_(
 def unset(
     client: Client,
     sink: Output,
-    settings: Annotated[list[str], typer.Argument(help="One setting or several.")],
+    settings: Annotated[list[str], typer.Argument(help="One or more settings.")],
     scope: Scope = Scope(),
     reason: ReasonOption = "",
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Remove a value, so that the one beneath holds again: the cluster's, the tier's or the default."""
+    """Remove an override, so that the cluster, tier or default value applies again."""
     request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
     for name in settings:
         request.wishes.add(name=name, **asdict(scope))
@@ -118,7 +118,7 @@ def unset(
 
 @app.command(epilog="Example: dwctl settings explain heal.pace")
 def explain(client: Client, sink: Output, setting: SettingArgument, scope: Scope = Scope()) -> None:
-    """Tell a value, where it comes from, what it affects, since when it holds, and whether every node uses it."""
+    """Show a setting's value, source and effect. Also shows when it last changed and whether every node uses it."""
     request = client.settings_pb.ExplainSettingRequest(name=setting, **asdict(scope))
     found = client.ask(client.settings.ExplainSetting, request)
     sink.value(as_document(found), "\n".join(explanation_lines(found)))
@@ -129,9 +129,11 @@ def history(
     client: Client,
     sink: Output,
     setting: OneSettingArgument = "",
-    limit: Annotated[int, typer.Option(min=0, max=1_000, help="So many versions; 0: all that are kept.")] = 20,
+    limit: Annotated[
+        int, typer.Option(min=0, max=1_000, help="Number of versions to show; 0 shows all retained versions.")
+    ] = 20,
 ) -> None:
-    """List the versions of the settings, the newest first: who changed what, and when."""
+    """List settings changes with their author and time, newest first."""
     request = client.settings_pb.ListSettingVersionsRequest(name=setting, limit=limit)
     found = client.ask(client.settings.ListSettingVersions, request)
     columns = (
@@ -154,7 +156,7 @@ def history(
     ]
     sink.table(table("changes", columns, rows), as_document(found))
     if found.more:
-        sink.note(f"--limit 0 shows earlier ones; a rollback can reach version {found.oldest}")
+        sink.note(f"pass --limit 0 to show earlier versions; you can roll back as far as version {found.oldest}")
 
 
 @app.command(epilog="Example: dwctl settings rollback heal.pace; dwctl settings rollback --to 12 --dry-run")
@@ -163,14 +165,17 @@ def rollback(
     sink: Output,
     setting: OneSettingArgument = "",
     to: Annotated[
-        int | None, typer.Option(min=0, max=VERSION_MAX, help="Go back to this version; default: undo the last change.")
+        int | None, typer.Option(min=0, max=VERSION_MAX, help="Version to roll back to; default: undo the last change.")
     ] = None,
     reason: ReasonOption = "",
     if_version: IfVersionOption = None,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
 ) -> None:
-    """Bring back the values of an earlier version, all at once. That is a new version, which can be undone too."""
+    """Roll settings back to an earlier version.
+
+    The rollback is atomic and creates a new version, so it can be undone too.
+    """
     back = client.settings_pb.SettingsRollback(to=to, name=setting)
     request = client.settings_pb.SettingsChangeRequest(rollback=back, reason=reason, if_version=if_version)
     change_settings(client, sink, request, question="Roll back?", dry_run=dry_run, yes=yes)
@@ -183,7 +188,9 @@ def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
     yield f"  {found.affects}"
     yield f"from       {_source(setting.source, found.tier)}"
     if found.overridden:
-        yield "overrides  " + ", ".join(f"{one.value} of {_source(one.source, found.tier)}" for one in found.overridden)
+        yield "overrides  " + ", ".join(
+            f"{one.value} from {_source(one.source, found.tier)}" for one in found.overridden
+        )
     if found.own_values:
         named = [f"{one.value} for {one.scope}" for one in found.own_values[:NODES_NAMED]]
         more = len(found.own_values) - len(named)
@@ -191,7 +198,7 @@ def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
     yield f"since      {_since(found)}"
     if found.since_reason:
         yield f"reason     {found.since_reason}"
-    yield f"takes      {found.allowed}" + (f"; also for one {found.per}" if found.per else "")
+    yield f"accepts    {found.allowed}" + (f"; can also be set per {found.per}" if found.per else "")
     if found.ineffective:
         yield f"no effect  {found.ineffective}"
     behind = [one for one in found.nodes if one.state != "current"]
@@ -207,15 +214,15 @@ def _pairs(words: list[str]) -> list[tuple[str, str]]:
         case _ if all("=" in word for word in words):
             return [(name, value) for name, _, value in (word.partition("=") for word in words)]
         case _:
-            hint = "write SETTING VALUE, or SETTING=VALUE for each; put a value with spaces into quotes"
-            raise InvalidArgument("settings.no_value", "each setting needs one value", hint=hint)
+            hint = "use SETTING VALUE or SETTING=VALUE pairs, and quote values that contain spaces"
+            raise InvalidArgument("settings.no_value", "each setting needs exactly one value", hint=hint)
 
 
 def _source(source: str, tier: str) -> str:
-    return {"default": "the default", "tier": f"the tier {tier}"}.get(source, f"the {source}")
+    return {"default": "the default", "tier": f"the {tier} tier"}.get(source, f"the {source}")
 
 
 def _since(found: settings_pb2.SettingExplanation) -> str:
     if found.since_version:
         return f"{when(found.since_unix_ms)}, version {found.since_version}, by {found.since_by}"
-    return when(found.since_unix_ms) if found.since_unix_ms else "as far back as the history goes"
+    return when(found.since_unix_ms) if found.since_unix_ms else "the start of the retained history"

@@ -21,9 +21,12 @@ def split(
     sink: Output,
     flags: ForceFirstJobFlags,
     shard: ShardArgument,
-    at: Annotated[str, typer.Option(metavar="BUCKET/KEY", help="The first key of the right half.")] = "",
+    at: Annotated[str, typer.Option(metavar="BUCKET/KEY", help="The first key of the upper half.")] = "",
 ) -> None:
-    """Split a shard in two while it serves: at the median of its load, or of its keys when it has no load."""
+    """Split a shard in two while it stays online.
+
+    Splits at the load median, or at the key median if the shard is idle.
+    """
     named = _key_hex(at) if at else ""
     key = named or _load_median(client, sink, shard, force=flags.force)
     arguments = {"shard": str(shard), **({"at": key} if key else {})}
@@ -32,7 +35,7 @@ def split(
 
 @app.command(epilog="Example: dwctl shard merge 2")
 def merge(client: Client, sink: Output, flags: ForceFirstJobFlags, shard: ShardArgument) -> None:
-    """Merge a shard with the one that follows it in `dwctl shard list`."""
+    """Merge a shard with the next one in `dwctl shard list`."""
     run_job(client, sink, "shard.merge", {"shard": str(shard)}, flags)
 
 
@@ -42,10 +45,12 @@ def move(
     sink: Output,
     flags: ForceFirstJobFlags,
     shard: ShardArgument,
-    source: Annotated[str, typer.Option("--from", metavar="NODE", help="The voter that gives up its replica.")],
-    target: Annotated[str, typer.Option("--to", metavar="NODE", help="Default: the emptiest node that fits.")] = "",
+    source: Annotated[str, typer.Option("--from", metavar="NODE", help="The voter to move the replica from.")],
+    target: Annotated[
+        str, typer.Option("--to", metavar="NODE", help="The destination; default: the emptiest suitable node.")
+    ] = "",
 ) -> None:
-    """Move one replica of a shard to another node while the shard serves."""
+    """Move a shard replica to another node while the shard stays online."""
     arguments = {"shard": str(shard), "from": source, **({"to": target} if target else {})}
     run_job(client, sink, "shard.move", arguments, flags)
 
@@ -58,7 +63,9 @@ def _key_hex(at: str) -> str:
     except UnicodeError:
         encoded = b""
     if not bucket or not encoded:
-        raise InvalidArgument("shard.bad_key", f"{at[:60]!a} names no key", hint="write it like photos/2026/06")
+        raise InvalidArgument(
+            "shard.bad_key", f"{at[:60]!a} is not a valid key", hint="use the form BUCKET/KEY, such as photos/2026/06"
+        )
     return encoded.hex()
 
 
@@ -66,7 +73,7 @@ def _load_median(client: Client, sink: Output, shard: int, *, force: bool) -> st
     """Returns the load median in hex, or nothing to use the key median. Raises SafetyRefused for a single hot key."""
     found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if found.spread == "single key" and not force:
-        hint = "cache that key, or spread it over several; --force splits at the key median, --at where you say"
+        hint = "cache that key or spread it over several; or pass --force to split at the key median, or --at KEY"
         raise SafetyRefused("shard.single_hot_key", found.spread_words, hint=hint)
-    sink.note(found.spread_words + ("" if found.load_median_hex else "; the key median is taken"))
+    sink.note(found.spread_words + ("" if found.load_median_hex else "; using the key median"))
     return found.load_median_hex

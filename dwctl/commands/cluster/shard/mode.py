@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
-MODES = "manual, conservative, moderate, aggressive, predictive, or intelligent, which picks by the number of nodes."
+MODES = "manual, conservative, moderate, aggressive, predictive, or intelligent (selects a mode by node count)."
 
 
 @app.command(epilog="Example: dwctl shard mode explain")
 def explain(client: Client, sink: Output) -> None:
-    """Say which mode holds and why, its limits and its budget, and the criteria of all modes."""
+    """Explain the active mode, its limits and its budget. Also lists the criteria of all modes."""
     found = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
     sink.page(_lines(found), [criteria_table(found.criteria)], as_document(found))
 
@@ -35,23 +35,23 @@ def set_(
     sink: Output,
     mode: Annotated[str, typer.Argument(help=MODES)],
     advise: Annotated[
-        bool, typer.Option("--advise", help="Only write decisions into `dwctl shard history`, and start no job.")
+        bool, typer.Option("--advise", help="Record decisions in `dwctl shard history` without starting jobs.")
     ] = False,
     dry_run: DryRunFlag = False,
 ) -> None:
-    """Choose the mode. It holds from the next window on."""
+    """Set the sharding mode. It takes effect in the next measurement window."""
     _change(client, sink, {"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode pause")
 def pause(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
-    """Stop the cluster's own decisions until `resume`. Measuring, and jobs under way, go on."""
+    """Pause automatic shard changes until `resume`. Measurements and running jobs continue."""
     _change(client, sink, {"shards.paused": "on"}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode resume")
 def resume(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
-    """Let the cluster decide about its shards again."""
+    """Resume automatic shard changes."""
     _change(client, sink, {"shards.paused": None}, dry_run)
 
 
@@ -78,14 +78,14 @@ def _change(client: Client, sink: Output, values: dict[str, str | None], dry_run
 
 
 def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
-    picked = f", which {found.chosen} picks for {counted(found.nodes, 'node')}" if found.chosen != found.mode else ""
+    picked = f", selected by {found.chosen} for {counted(found.nodes, 'node')}" if found.chosen != found.mode else ""
     yield f"The mode is {found.mode}{picked}."
     if found.paused:
-        yield "It is paused until `dwctl shard mode resume`."
+        yield "Automatic changes are paused until you run `dwctl shard mode resume`."
     if found.dry_run:
-        yield "It only advises: decisions go into `dwctl shard history`, and no job is started."
-    yield "The limits of a shard: " + ", ".join(found.limits) + "."
-    left = f"; {format_duration(found.gap_left_seconds)} of it are left" if found.gap_left_seconds else ""
-    yield f"The minimum gap between changes is {format_duration(found.gap_seconds)}{left}."
-    yield f"Of {found.budget_keys:,} keys that may move in 24 hours, {found.spent_keys:,} have."
-    yield f"Percentages are of the settings shards.split_*; `for` counts windows of {found.window_seconds} s."
+        yield "Advisory only: decisions are recorded in `dwctl shard history`, and no jobs are started."
+    yield "Limits per shard: " + ", ".join(found.limits) + "."
+    left = f" ({format_duration(found.gap_left_seconds)} remaining)" if found.gap_left_seconds else ""
+    yield f"The minimum interval between changes is {format_duration(found.gap_seconds)}{left}."
+    yield f"Move budget: {found.spent_keys:,} of {found.budget_keys:,} keys per 24 hours used."
+    yield f"Percentages are relative to the shards.split_* settings; `for` counts {found.window_seconds} s windows."

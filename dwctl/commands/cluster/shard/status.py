@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
-ShardArgument = Annotated[int, typer.Argument(min=1, max=GROUP_MAX, help="The shard, as `dwctl shard list` names it.")]
+ShardArgument = Annotated[int, typer.Argument(min=1, max=GROUP_MAX, help="Shard number from `dwctl shard list`.")]
 AnyShardArgument = Annotated[int | None, typer.Argument(min=1, max=GROUP_MAX, help="Only this shard.")]
 RATE_LEAST = 0.1
 """A table shows no smaller rate than this, other than 0."""
@@ -27,7 +27,7 @@ CHECKS_SHOWN = 10
 
 @app.command("list", epilog="Example: dwctl shard list")
 def list_(client: Client, sink: Output) -> None:
-    """List the shards in the order of their keys, with size and load. At a pressure of 100% a shard is due to split."""
+    """List shards in key order, with size and load. A shard is due to split at 100% pressure."""
     found = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
     columns = (
         SHARD,
@@ -47,7 +47,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl shard show 1")
 def show(client: Client, sink: Output, shard: ShardArgument) -> None:
-    """Show one shard: its keys, members, size and load, and where a split would halve the load."""
+    """Show a shard's key range, members, size, load and best split point."""
     found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     sink.value(as_document(found), "\n".join(f"{name:<10}{text}" for name, text in _facts(found)))
 
@@ -57,15 +57,18 @@ def hot(
     client: Client,
     sink: Output,
     shard: AnyShardArgument = None,
-    limit: Annotated[int, typer.Option(min=1, max=100, help="List so many keys.")] = 10,
+    limit: Annotated[int, typer.Option(min=1, max=100, help="Number of keys to list.")] = 10,
 ) -> None:
-    """List the keys that were used most in the last window or two. A true rate may be lower by the error."""
+    """List the most used keys.
+
+    Covers the last one or two measurement windows. The true rate may be lower by up to the error shown.
+    """
     found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
     columns = (Column(name="key"), SHARD, *(Column(name=n, is_number=True) for n in ("ops/s", "error", "of shard")))
     rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in found.keys)
-    sink.table(table("keys were used lately", columns, rows), as_document(found))
+    sink.table(table("recently used keys", columns, rows), as_document(found))
     if found.unlisted:
-        sink.note(f"no other key had more than {rate(max(found.unlisted, RATE_LEAST))} operations a second")
+        sink.note(f"no other key exceeded {rate(max(found.unlisted, RATE_LEAST))} operations per second")
     for remark in found.remarks:
         sink.note(remark)
 
@@ -75,9 +78,9 @@ def history(
     client: Client,
     sink: Output,
     shard: AnyShardArgument = None,
-    limit: Annotated[int, typer.Option(min=1, max=500, help="Show the last so many.")] = 10,
+    limit: Annotated[int, typer.Option(min=1, max=500, help="Number of recent decisions to show.")] = 10,
 ) -> None:
-    """Show what the cluster decided by itself: what it saw, considered and chose. `dwctl events` has all changes."""
+    """Show automatic shard decisions and the reasons for them. For all shard changes, use `dwctl events`."""
     request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
     found = client.ask(client.shards.ListShardDecisions, request)
     if sink.on_terminal and found.decisions:
@@ -90,7 +93,7 @@ def history(
     columns = ("when", SHARD, "mode", "seen", "considered", "chosen", "job")
     sink.table(table("decisions", columns, rows), as_document(found))
     if not found.decisions:
-        sink.note("splits and merges by operators are in `dwctl events --kind shard`")
+        sink.note("for manual splits and merges, see `dwctl events --kind shard`")
 
 
 def rate(figure: float) -> str:
@@ -100,15 +103,18 @@ def rate(figure: float) -> str:
 
 @app.command(epilog="Example: dwctl shard forecast; dwctl shard forecast 1")
 def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> None:
-    """Forecast the operations a second of the shards. For one shard, also compare past forecasts with what came."""
+    """Forecast operations per second for each shard.
+
+    For a single shard, also compares past forecasts with the actual load.
+    """
     found = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
     if not found.shards:
-        sink.value(as_document(found), f"no forecast yet: the first one comes within {found.window_seconds} s")
+        sink.value(as_document(found), f"no forecast yet: the first one is due within {found.window_seconds} s")
         return
-    acts = "splits before it" if found.mode == "predictive" else "does not act on forecasts"
+    acts = "splits shards before they reach it" if found.mode == "predictive" else "does not act on forecasts"
     lines = (
-        f"The limit is {found.limit:,.0f} operations a second. The {found.mode} mode {acts}.",
-        f"A shard whose forecasts were more than {found.error_max:.0%} off is not split by them.",
+        f"The limit is {found.limit:,.0f} operations per second. The {found.mode} mode {acts}.",
+        f"Forecasts do not trigger a split if the shard's past forecasts were off by more than {found.error_max:.0%}.",
     )
     checks = found.shards[0].checks[-CHECKS_SHOWN:]
     sink.page(lines, [_forecasts(found), *([_checks(checks)] if checks else [])], as_document(found))
@@ -137,9 +143,9 @@ def _facts(found: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
     one, load = found.shard, found.shard.load
     yield "shard", str(one.group)
     yield "from", one.start or "the first key"
-    yield "before", one.end or "the end of all keys"
+    yield "before", one.end or "the end of the key space"
     if not one.leader:
-        yield "leader", f"none answers; see `dwctl raft status {one.group}`"
+        yield "leader", f"unreachable; see `dwctl raft status {one.group}`"
         return
     yield "leader", one.leader
     yield "voters", ", ".join(sorted(one.voters, key=natural)) + (" (pinned)" if found.pinned else "")
@@ -154,9 +160,9 @@ def _facts(found: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
 
 def _decision(one: shards_pb2.ShardDecision) -> Iterator[str]:
     yield f"{when(one.unix_ms)}  shard {one.shard}, {one.mode} mode"
-    yield f"  seen: {one.seen}"
+    yield f"  observed: {one.seen}"
     yield from (f"  considered: {remark}" for remark in one.considered)
-    yield f"  chosen: {one.chosen}" + (f" (job {one.job})" if one.job else "")
+    yield f"  decision: {one.chosen}" + (f" (job {one.job})" if one.job else "")
 
 
 def _forecasts(found: shards_pb2.ForecastShardsReply) -> Table:

@@ -7,4 +7,4 @@ from dwctl.commands.cluster.shard import changes, mode, status
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(status.app)
 app.add_typer(changes.app)
-app.add_typer(mode.app, name="mode", help="When the cluster splits, merges and moves shards by itself.")
+app.add_typer(mode.app, name="mode", help="Control automatic shard splits, merges and moves.")

@@ -24,24 +24,26 @@ if TYPE_CHECKING:
 app = typer.Typer()
 LIMIT_MAX = 1_000
 MatchersArgument = Annotated[
-    list[str] | None, typer.Argument(help="Only what fits all of these, like node=n3 or severity=critical.")
+    list[str] | None, typer.Argument(help="Only alerts that match all of these, such as node=n3 or severity=critical.")
 ]
-AlertsArgument = Annotated[list[str], typer.Argument(help="Alerts like a17, or a rule for all its alerts that fire.")]
-CommentOption = Annotated[str, typer.Option(help="A remark that is kept with it.")]
+AlertsArgument = Annotated[
+    list[str], typer.Argument(help="Alert IDs such as a17, or a rule name to select all its firing alerts.")
+]
+CommentOption = Annotated[str, typer.Option(help="A comment to store with the alert.")]
 _WHAT = Column(name="what", folded_chars=30)
 
 
 @app.command("list", epilog="Example: dwctl alert list; dwctl alert list severity=critical")
 def list_(client: Client, sink: Output, matchers: MatchersArgument = None) -> None:
-    """List the alerts that are not resolved, the worst first."""
+    """List unresolved alerts, most severe first."""
     found = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
     sink.table(alerts_table(found.alerts), as_document(found))
     if found.more:
-        sink.note("there are more alerts: choose some with a matcher, like rule=NodeDown")
+        sink.note("more alerts exist; filter with a matcher, such as rule=NodeDown")
     if not found.channels:
         sink.note(NOBODY_IS_TOLD)
     if found.dead_letters:
-        sink.note(f"{counted(found.dead_letters, 'message')} could not be delivered: see `dwctl alert outbox list`")
+        sink.note(f"{counted(found.dead_letters, 'message')} could not be delivered; see `dwctl alert outbox list`")
     if found.stale:
         sink.note(STALE)
 
@@ -50,9 +52,11 @@ def list_(client: Client, sink: Output, matchers: MatchersArgument = None) -> No
 def show(
     client: Client,
     sink: Output,
-    alert: Annotated[str, typer.Argument(help="An alert like a17, or a rule for its worst open alert.")],
+    alert: Annotated[
+        str, typer.Argument(help="An alert ID such as a17, or a rule name to select its most severe open alert.")
+    ],
 ) -> None:
-    """Show what an alert means, what helps, and who was told."""
+    """Show an alert's meaning, suggested action and notifications."""
     found = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
     lines = list(_described(found))
     if found.deliveries and not sink.as_json:
@@ -65,7 +69,7 @@ def show(
 
 @app.command(epilog="Example: dwctl alert ack a17 --comment 'disk is ordered'")
 def ack(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
-    """Say that you work on alerts. That stops their escalation and their reminders."""
+    """Acknowledge alerts. This stops their escalations and reminders."""
     request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
     found = client.change(client.alerts.AcknowledgeAlerts, request)
     sink.table(alerts_table(found.alerts), as_document(found))
@@ -73,11 +77,11 @@ def ack(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOp
 
 @app.command(epilog="Example: dwctl alert resolve a17")
 def resolve(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
-    """End alerts by hand. Alerts end by themselves when their cause does."""
+    """Resolve alerts manually. Alerts also resolve automatically when their cause clears."""
     request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
     found = client.change(client.alerts.ResolveAlerts, request)
     sink.table(alerts_table(found.alerts), as_document(found))
-    sink.note("an alert whose cause remains fires anew; `dwctl alert silence add` keeps it quiet")
+    sink.note("an alert fires again if its cause remains; to mute it, run `dwctl alert silence add`")
 
 
 @app.command(epilog="Example: dwctl alert history --since 7d; dwctl alert history --by-rule")
@@ -85,11 +89,11 @@ def history(
     client: Client,
     sink: Output,
     matchers: MatchersArgument = None,
-    since: Annotated[str, typer.Option(help="Only alerts resolved since then, like 7d or 2026-03-01.")] = "",
-    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
-    by_rule: Annotated[bool, typer.Option("--by-rule", help="Count the alerts, with MTTA and MTTR by rule.")] = False,
+    since: Annotated[str, typer.Option(help="Only alerts resolved since this time, such as 7d or 2026-03-01.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="Number of recent alerts to show.")] = 50,
+    by_rule: Annotated[bool, typer.Option("--by-rule", help="Show alert counts, MTTA and MTTR per rule.")] = False,
 ) -> None:
-    """List resolved alerts, with the mean times to acknowledge (MTTA) and to resolve (MTTR)."""
+    """List resolved alerts. Also shows the mean time to acknowledge (MTTA) and to resolve (MTTR)."""
     since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
     request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
     found = client.ask(client.alerts.ListAlertHistory, request)
@@ -99,7 +103,7 @@ def history(
         sink.note(f"{counted(found.all.alerts, 'alert')}, {found.all.acknowledged} acknowledged")
         sink.note(f"MTTA {mtta}, MTTR {mttr}")
     if found.more and not by_rule:
-        sink.note("there are earlier alerts: see --limit")
+        sink.note("earlier alerts are not shown; raise --limit")
 
 
 def alerts_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
@@ -129,7 +133,7 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
     labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
     text = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
     facts = {
-        "seen": alert.explanation,
+        "observed": alert.explanation,
         "rule": f"{alert.rule}: {rule.condition}" if rule.condition else alert.rule,
         "labels": labels,
         "meaning": rule.meaning,
@@ -140,12 +144,12 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
         "resolved": _at(alert.resolved_unix_ms, alert.resolved_by),
         "comment": alert.comment,
         "muted by": alert.muted_by,
-        "told": text or ("nobody" if alert.state == "firing" else ""),
+        "notified": text or ("nobody" if alert.state == "firing" else ""),
         "escalates": _at(found.next_step_unix_ms),
         "dedup key": alert.dedup_key,
         "grouped with": counted(found.grouped_with, "other alert") if found.grouped_with else "",
         "runbook": help_command(rule.runbook),
-        "what helps": alert.command,
+        "suggested action": alert.command,
     }
     yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)
 

@@ -20,27 +20,35 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alert_channels_pb2
 
 app = typer.Typer(no_args_is_help=True)
-NOBODY_IS_TOLD = "nobody is told of alerts: see `dwctl alert channels add --help`"
+NOBODY_IS_TOLD = "no notification channels are configured; see `dwctl alert channels add --help`"
 TEST_EXAMPLE = "Example: dwctl alert test pager"
 SEVERITIES = 3
 Texts = list[str] | None
 NameArgument = Annotated[str, typer.Argument(help="The channel's name.")]
 KindArgument = Annotated[str, typer.Argument(help="pagerduty, opsgenie, slack, teams, discord, email or webhook.")]
 SecretFileOption = Annotated[
-    str | None, typer.Option(help="A file with the routing key, API key, password or signing key; - is standard input.")
+    str | None,
+    typer.Option(help="File with the routing key, API key, password or signing key; - reads standard input."),
 ]
 UrlFileOption = Annotated[
-    str | None, typer.Option(help="A file with the URL of Slack, Teams, Discord or a webhook; - is standard input.")
+    str | None, typer.Option(help="File with the Slack, Teams, Discord or webhook URL; - reads standard input.")
 ]
 EndpointOption = Annotated[
-    str, typer.Option(help="The mail server: smtp:// (STARTTLS), smtps:// or smtp+plain://. Or a vendor's other host.")
+    str,
+    typer.Option(
+        help="The mail server (smtp:// for STARTTLS, smtps:// or smtp+plain://), or an alternative vendor host."
+    ),
 ]
 SeverityOption = Annotated[
-    Texts, typer.Option(help="Take alerts of this severity: info, warning, critical or none; default: all three.")
+    Texts, typer.Option(help="Send alerts of this severity: info, warning, critical or none; default: all three.")
 ]
-MatchOption = Annotated[Texts, typer.Option(help="Take only alerts with this label, like node=n1 or 'node=~edge-*'.")]
-NetworkOption = Annotated[Texts, typer.Option(help="Its address may lie in this private network, like 10.1.0.0/16.")]
-PriorityOption = Annotated[Texts, typer.Option(help="OpsGenie: like warning=P2; default: P1, P3 and P5.")]
+MatchOption = Annotated[
+    Texts, typer.Option(help="Send only alerts with this label, such as node=n1 or 'node=~edge-*'.")
+]
+NetworkOption = Annotated[Texts, typer.Option(help="Allow an address in this private network, such as 10.1.0.0/16.")]
+PriorityOption = Annotated[
+    Texts, typer.Option(help="OpsGenie: map a severity to a priority, such as warning=P2; default: P1, P3 and P5.")
+]
 
 
 @app.command(epilog="Example: dwctl alert channels add pager pagerduty --secret-file key.txt --severity critical")
@@ -53,26 +61,32 @@ def add(
     url_file: UrlFileOption = None,
     severity: SeverityOption = None,
     match: MatchOption = None,
-    reports: Annotated[bool, typer.Option("--reports", help="Take reports too, such as that of SLOs.")] = False,
+    reports: Annotated[bool, typer.Option("--reports", help="Also send reports, such as the SLO report.")] = False,
     endpoint: EndpointOption = "",
     allow_network: NetworkOption = None,
     ca: AuthorityOption = None,
-    eu: Annotated[bool, typer.Option("--eu", help="PagerDuty, OpsGenie: the account is in Europe.")] = False,
-    team: Annotated[Texts, typer.Option(help="OpsGenie: tell this team.")] = None,
-    schedule: Annotated[Texts, typer.Option(help="OpsGenie: tell who is on call in this schedule.")] = None,
+    eu: Annotated[bool, typer.Option("--eu", help="PagerDuty, OpsGenie: use the EU service region.")] = False,
+    team: Annotated[Texts, typer.Option(help="OpsGenie: notify this team.")] = None,
+    schedule: Annotated[Texts, typer.Option(help="OpsGenie: notify whoever is on call in this schedule.")] = None,
     tag: Annotated[Texts, typer.Option(help="OpsGenie: add this tag.")] = None,
     priority: PriorityOption = None,
     heartbeat: Annotated[str, typer.Option(help="OpsGenie: ping this heartbeat every 30 s.")] = "",
-    sender: Annotated[str, typer.Option("--from", help="E-mail: the sender's address.")] = "",
-    to: Annotated[Texts, typer.Option(help="E-mail: a recipient's address.")] = None,
-    user: Annotated[str, typer.Option(help="E-mail: sign in as this user.")] = "",
-    replace: Annotated[bool, typer.Option("--replace", help="Replace the channel of this name as a whole.")] = False,
+    sender: Annotated[str, typer.Option("--from", help="Email: the sender address.")] = "",
+    to: Annotated[Texts, typer.Option(help="Email: a recipient address.")] = None,
+    user: Annotated[str, typer.Option(help="Email: authenticate as this user.")] = "",
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Completely replace an existing channel with this name.")
+    ] = False,
 ) -> None:
-    """Add a channel that alerts are sent through. Its key or URL is kept sealed, and never shown again."""
+    """Add a notification channel. Its key or URL is stored encrypted and is never shown again."""
     if secret_file == url_file == STANDARD_INPUT:
-        raise InvalidArgument("alert.channel", "only one secret can come from standard input", hint="use a file")
+        raise InvalidArgument(
+            "alert.channel", "only one secret can be read from standard input", hint="pass a file for the other secret"
+        )
     if "@" in endpoint or "?" in endpoint:
-        raise InvalidArgument("alert.channel", "--endpoint takes no secret", hint="see --url-file and --secret-file")
+        raise InvalidArgument(
+            "alert.channel", "--endpoint must not contain a secret", hint="use --url-file or --secret-file"
+        )
     secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file", code_if_empty="alert.channel")
     url = read_option_secret("--url-file", url_file, code="alert.secret_file", code_if_empty="alert.channel")
     priorities = dict(one.partition("=")[::2] for one in priority or ())
@@ -96,13 +110,13 @@ def add(
         replace=replace,
     )
     made = client.change(client.alert_channels.AddAlertChannel, request)
-    text = f"channel {made.name} sends to {made.endpoint} and takes {_takes(made)}\nnext: dwctl alert test {made.name}"
+    text = f"channel {made.name} sends {_takes(made)} to {made.endpoint}\nnext: dwctl alert test {made.name}"
     sink.value(as_document(made), text)
 
 
 @app.command("list", epilog="Example: dwctl alert channels list")
 def list_(client: Client, sink: Output) -> None:
-    """List the channels, without their secrets."""
+    """List notification channels. Secrets are not shown."""
     found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
     columns = ("name", "kind", Column(name="endpoint", rank=1), "takes")
     rows = ((one.name, one.kind, one.endpoint, _takes(one)) for one in found.channels)
@@ -113,7 +127,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl alert channels show pager")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
-    """Show a channel, without its secrets."""
+    """Show a notification channel. Secrets are not shown."""
     request = client.alert_channels_pb.GetAlertChannelRequest(name=name)
     found = client.ask(client.alert_channels.GetAlertChannel, request)
     opsgenie, email = found.opsgenie, found.email
@@ -121,9 +135,9 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         "name": found.name,
         "kind": found.kind,
         "endpoint": found.endpoint,
-        "takes": _takes(found),
+        "receives": _takes(found),
         "networks": ", ".join(found.networks),
-        "authority": "its own" if found.own_authority else "",
+        "authority": "custom CA" if found.own_authority else "",
         "teams": ", ".join(opsgenie.teams),
         "schedules": ", ".join(opsgenie.schedules),
         "tags": ", ".join(opsgenie.tags),
@@ -139,27 +153,29 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
 
 @app.command(epilog="Example: dwctl alert channels remove pager --yes")
 def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Remove a channel and its secrets. Incidents that are open at its vendor stay open."""
-    confirm(f"Remove channel {name} and its secrets? It is told of no more alerts.", yes=yes, name=name)
+    """Remove a channel and its secrets. Open incidents at the vendor stay open."""
+    confirm(f"Remove channel {name} and its secrets? It will receive no more alerts.", yes=yes, name=name)
     request = client.alert_channels_pb.RemoveAlertChannelRequest(name=name)
     client.change(client.alert_channels.RemoveAlertChannel, request)
     sink.value({"removed": name}, f"removed channel {name}")
-    sink.note("incidents that are open at its vendor stay open: resolve them there")
+    sink.note("open incidents at the vendor stay open; resolve them there")
 
 
 def try_out(
     sink: Output,
-    channels: Annotated[Texts, typer.Argument(help="The channels to try.")] = None,
-    every: Annotated[bool, typer.Option("--all", help="Try every channel.")] = False,
-    severity: Annotated[str, typer.Option(help="The severity of the test: info, warning or critical.")] = "info",
+    channels: Annotated[Texts, typer.Argument(help="The channels to test.")] = None,
+    every: Annotated[bool, typer.Option("--all", help="Test every channel.")] = False,
+    severity: Annotated[str, typer.Option(help="Severity of the test alert: info, warning or critical.")] = "info",
     leave_open: Annotated[
-        bool, typer.Option("--leave-open", help="Do not resolve it, so that it can page somebody.")
+        bool, typer.Option("--leave-open", help="Leave the test alert open, so that it can page someone.")
     ] = False,
     context: ContextOption = None,
 ) -> None:
-    """Send a test alert through channels, and resolve it. The exit code is 1 unless all of them took it."""
+    """Send a test alert to channels, then resolve it. Exits 1 if any delivery fails."""
     if bool(channels) == every:
-        raise InvalidArgument("alert.test", "name channels, or say --all", hint="see `dwctl alert channels list`")
+        raise InvalidArgument(
+            "alert.test", "specify either channel names or --all", hint="see `dwctl alert channels list`"
+        )
     with admin(context) as client:
         pb = client.alert_channels_pb
         request = pb.TestAlertChannelsRequest(names=channels, severity=severity, leave_open=leave_open)
@@ -170,7 +186,7 @@ def try_out(
     for one in found.results:
         if one.hint:
             sink.note(f"{one.channel}: {one.hint}")
-    after = "resolve it at the vendor" if leave_open else "any node may send alerts"
+    after = "resolve it at the vendor" if leave_open else "real alerts can be sent by any node"
     sink.note(f"{found.node} sent the test; {after}" if found.results else NOBODY_IS_TOLD)
     if not found.results or any(one.outcome != "delivered" for one in found.results):
         raise typer.Exit(Exit.FAILED)

@@ -17,12 +17,14 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer(no_args_is_help=True)
-PolicyArgument = Annotated[str, typer.Argument(help="The policy. They are tried by name, and `default` last.")]
+PolicyArgument = Annotated[
+    str, typer.Argument(help="Policy name. Policies are matched in name order, with `default` last.")
+]
 
 
 @app.command("list", epilog="Example: dwctl alert escalation list")
 def list_(client: Client, sink: Output) -> None:
-    """List the policies. An alert takes the first one that fits it."""
+    """List escalation policies. An alert uses the first policy that matches it."""
     found = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
     sink.table(_table(found.escalations), as_document(found))
 
@@ -35,15 +37,22 @@ def set_(
     sink: Output,
     policy: PolicyArgument,
     step: Annotated[
-        list[str], typer.Option(help="[AFTER:]CHANNEL[,CHANNEL]: whom to tell unless acknowledged; repeatable.")
+        list[str],
+        typer.Option(
+            help="[AFTER:]CHANNEL[,CHANNEL]: channels to notify unless the alert is acknowledged; repeatable."
+        ),
     ],
-    match: Annotated[list[str] | None, typer.Option(help="For alerts that fit, like node=n3; repeatable.")] = None,
-    remind: Annotated[str, typer.Option(help="Remind so often until acknowledged; 0s: never.")] = "4h",
+    match: Annotated[
+        list[str] | None, typer.Option(help="Apply to alerts that match, such as node=n3; repeatable.")
+    ] = None,
+    remind: Annotated[
+        str, typer.Option(help="Interval between reminders until the alert is acknowledged; 0s disables them.")
+    ] = "4h",
     group_by: Annotated[
-        list[str] | None, typer.Option(help="An incident for each value of this label; repeatable.")
+        list[str] | None, typer.Option(help="Open one incident per value of this label; repeatable.")
     ] = None,
 ) -> None:
-    """Add or replace a policy. The channel '*' stands for all channels."""
+    """Add or replace an escalation policy. The channel '*' means all channels."""
     steps, seconds = [_step(text) for text in step], _seconds(remind)
     request = client.alerts_pb.EscalationInfo(
         name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
@@ -54,9 +63,9 @@ def set_(
 
 @app.command(epilog="Example: dwctl alert escalation remove urgent")
 def remove(client: Client, sink: Output, policy: PolicyArgument) -> None:
-    """Remove a policy. Removing `default` brings back the built-in one."""
+    """Remove an escalation policy. Removing `default` restores the built-in policy."""
     client.change(client.alerts.RemoveEscalation, client.alerts_pb.RemoveEscalationRequest(name=policy))
-    sink.value({"removed": policy}, f"removed the policy {policy}")
+    sink.value({"removed": policy}, f"removed policy {policy}")
 
 
 def _step(text: str) -> dict[str, Any]:
@@ -85,4 +94,6 @@ def _table(policies: Iterable[alerts_pb2.EscalationInfo]) -> Table:
 
 def _step_text(step: alerts_pb2.EscalationStep) -> str:
     channels = ", ".join("all channels" if name == "*" else name for name in step.channels)
-    return f"after {format_duration(step.after_seconds)}: {channels}" if step.after_seconds else f"at once: {channels}"
+    return (
+        f"after {format_duration(step.after_seconds)}: {channels}" if step.after_seconds else f"immediately: {channels}"
+    )

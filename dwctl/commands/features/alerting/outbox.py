@@ -16,30 +16,30 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer(no_args_is_help=True)
-STALE = "control has no leader that answers: this is one node's copy, and no rule is evaluated"
-DeliveriesArgument = Annotated[list[str] | None, typer.Argument(help="Deliveries like d42; default: all.")]
-ChannelOption = Annotated[str, typer.Option(help="Only those of this channel.")]
+STALE = "the control group has no reachable leader: this is one node's copy, and no rules are being evaluated"
+DeliveriesArgument = Annotated[list[str] | None, typer.Argument(help="Delivery IDs such as d42; default: all.")]
+ChannelOption = Annotated[str, typer.Option(help="Only deliveries to this channel.")]
 
 
 @app.command("list", epilog="Example: dwctl alert outbox list")
 def list_(client: Client, sink: Output, channel: ChannelOption = "") -> None:
-    """List the messages that wait, and those that were given up."""
+    """List pending notifications and dead letters."""
     found = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
     sink.table(deliveries_table(found.deliveries), as_document(found))
     if found.more:
-        sink.note("there are more: see --channel")
+        sink.note("more deliveries exist; filter with --channel")
     if any(one.dead for one in found.deliveries):
-        sink.note("mend the channel, then send dead letters again with `dwctl alert outbox retry`")
+        sink.note("fix the channel, then resend dead letters with `dwctl alert outbox retry`")
     if found.stale:
         sink.note(STALE)
 
 
 @app.command(epilog="Example: dwctl alert outbox retry --channel pager")
 def retry(client: Client, sink: Output, deliveries: DeliveriesArgument = None, channel: ChannelOption = "") -> None:
-    """Try messages again at once, dead letters too."""
+    """Retry notifications now, including dead letters."""
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
     found = client.change(client.alerts.RetryDeliveries, request)
-    sink.value(as_document(found), f"trying {first_few(found.ids)} again" if found.ids else "nothing waits")
+    sink.value(as_document(found), f"retrying {first_few(found.ids)}" if found.ids else "nothing to retry")
 
 
 @app.command(epilog="Example: dwctl alert outbox drop d42")
@@ -50,12 +50,12 @@ def drop(
     channel: ChannelOption = "",
     yes: YesFlag = False,
 ) -> None:
-    """Forget dead letters. They are never sent."""
+    """Delete dead letters without sending them."""
     which = first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
-    confirm(f"Forget {which}? What they say is never sent.", yes=yes)
+    confirm(f"Delete {which}? These notifications will never be sent.", yes=yes)
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
     found = client.change(client.alerts.DropDeliveries, request)
-    sink.value(as_document(found), f"forgot {counted(len(found.ids), 'dead letter')}")
+    sink.value(as_document(found), f"deleted {counted(len(found.ids), 'dead letter')}")
 
 
 def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer(no_args_is_help=True)
-RuleArgument = Annotated[str, typer.Argument(help="One of those in `dwctl alert rules list`.")]
+RuleArgument = Annotated[str, typer.Argument(help="Rule name from `dwctl alert rules list`.")]
 
 
 @app.command("list", epilog="Example: dwctl alert rules list")
 def list_(client: Client, sink: Output) -> None:
-    """List the rules as they are in force."""
+    """List alert rules with their current settings."""
     found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest())
     columns = (
         "rule",
@@ -39,7 +39,7 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl alert rules show NodeDown")
 def show(client: Client, sink: Output, rule: RuleArgument) -> None:
-    """Show a rule: its condition, what it means, and what helps."""
+    """Show a rule's condition, meaning and suggested action."""
     found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
     for one in found.rules:
         _print(sink, one)
@@ -50,15 +50,19 @@ def set_(
     client: Client,
     sink: Output,
     rule: RuleArgument,
-    threshold: Annotated[float | None, typer.Option(help="The figure that its condition compares with.")] = None,
-    duration: Annotated[str, typer.Option("--for", help="How long the condition holds before it fires.")] = "",
-    resolve_after: Annotated[str, typer.Option(help="How long the condition is gone before it is resolved.")] = "",
+    threshold: Annotated[float | None, typer.Option(help="The threshold for the rule's condition.")] = None,
+    duration: Annotated[
+        str, typer.Option("--for", help="How long the condition must be true before the alert fires.")
+    ] = "",
+    resolve_after: Annotated[
+        str, typer.Option(help="How long the condition must be false before the alert resolves.")
+    ] = "",
     severity: Annotated[str, typer.Option(help="info, warning or critical.")] = "",
 ) -> None:
-    """Change the figures of a rule. What is left out stays as it is."""
+    """Change a rule's threshold, timing or severity. Omitted options keep their values."""
     if threshold is None and not (duration or resolve_after or severity):
-        hint = "give --threshold, --for, --resolve-after or --severity"
-        raise InvalidArgument("dwctl.usage", "nothing is to be changed", hint=hint)
+        hint = "pass --threshold, --for, --resolve-after or --severity"
+        raise InvalidArgument("dwctl.usage", "nothing to change", hint=hint)
     times = {"for_seconds": duration, "resolve_seconds": resolve_after}
     seconds = {name: min(parse_duration(text), 1 << 31) for name, text in times.items() if text}
     _tune(client, sink, name=rule, threshold=threshold, severity=severity, **seconds)
@@ -72,13 +76,13 @@ def disable(client: Client, sink: Output, rule: RuleArgument) -> None:
 
 @app.command(epilog="Example: dwctl alert rules enable NodeDown")
 def enable(client: Client, sink: Output, rule: RuleArgument) -> None:
-    """Evaluate a disabled rule again."""
+    """Enable a disabled rule."""
     _tune(client, sink, name=rule, disabled=False)
 
 
 @app.command(epilog="Example: dwctl alert rules reset NodeDown")
 def reset(client: Client, sink: Output, rule: RuleArgument) -> None:
-    """Go back to the rule as it was shipped."""
+    """Reset a rule to its built-in defaults."""
     _tune(client, sink, name=rule, reset=True)
 
 
@@ -93,11 +97,11 @@ def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
         "fires after": _time(rule.for_seconds),
         "resolves after": _time(rule.resolve_seconds),
         "changed by": rule.tuned_by,
-        "not judged": rule.unjudged,
+        "not evaluated": rule.unjudged,
         "meaning": rule.meaning,
         "impact": rule.impact,
         "runbook": help_command(rule.runbook),
-        "what helps": rule.command,
+        "suggested action": rule.command,
     }
     lines = [f"{rule.name} ({rule.severity}, {_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]
     sink.value(as_document(rule), "\n".join(lines))

@@ -19,7 +19,7 @@ app = typer.Typer(no_args_is_help=True)
 
 @app.command("list", epilog="Example: dwctl alert silence list")
 def list_(client: Client, sink: Output) -> None:
-    """List the silences that have not ended, and the nodes in maintenance."""
+    """List unexpired silences, and nodes in maintenance."""
     found = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
     columns = (
         "silence",
@@ -45,17 +45,21 @@ def list_(client: Client, sink: Output) -> None:
 def add(
     client: Client,
     sink: Output,
-    duration: Annotated[str, typer.Option("--for", help="How long it lasts, like 30m or 2d.")],
+    duration: Annotated[str, typer.Option("--for", help="Duration of the silence, such as 30m or 2d.")],
     matchers: Annotated[
-        list[str] | None, typer.Argument(help="Alerts have to fit all of these, like rule=NodeDown node=n3.")
+        list[str] | None, typer.Argument(help="Mute alerts that match all of these, such as rule=NodeDown node=n3.")
     ] = None,
-    start: Annotated[str, typer.Option("--from", help="When it starts, like 2026-03-01T22:00Z; default: now.")] = "",
-    comment: Annotated[str, typer.Option(help="Why.")] = "",
+    start: Annotated[str, typer.Option("--from", help="Start time, such as 2026-03-01T22:00Z; default: now.")] = "",
+    comment: Annotated[str, typer.Option(help="Reason for the silence.")] = "",
     maintenance: Annotated[
-        bool, typer.Option("--maintenance", help="It is planned work. Without matchers it mutes every alert.")
+        bool,
+        typer.Option("--maintenance", help="Mark this as planned maintenance. Without matchers, it mutes every alert."),
     ] = False,
 ) -> None:
-    """Tell nobody of alerts for a time. They are still listed, and are sent if they outlast it."""
+    """Mute notifications for matching alerts for a period.
+
+    The alerts are still listed, and are sent if they are still firing when the silence expires.
+    """
     seconds = min(parse_duration(duration), 1 << 31)
     starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
     if note := interpretation("--from", start, format_instant(starts)):
@@ -65,11 +69,11 @@ def add(
     )
     made = client.change(client.alerts.AddSilence, request)
     span = f"from {when(made.starts_unix_ms)} until {when(made.ends_unix_ms)}"
-    sink.value(as_document(made), f"{made.id} holds {span}; it fits {counted(made.alerts, 'open alert')}")
+    sink.value(as_document(made), f"silence {made.id} applies {span}; it matches {counted(made.alerts, 'open alert')}")
 
 
 @app.command(epilog="Example: dwctl alert silence end s3")
-def end(client: Client, sink: Output, silence: Annotated[str, typer.Argument(help="A silence like s3.")]) -> None:
-    """End a silence now. The alerts that it muted are sent."""
+def end(client: Client, sink: Output, silence: Annotated[str, typer.Argument(help="A silence ID such as s3.")]) -> None:
+    """Expire a silence now. The alerts that it muted are sent."""
     ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
-    sink.value(as_document(ended), f"{ended.id} has ended")
+    sink.value(as_document(ended), f"silence {ended.id} has expired")

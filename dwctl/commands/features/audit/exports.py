@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 VERIFIER = "verify-audit.py"
 EXPORT_SECONDS = float(DAY_SECONDS)
 PROOF_SECONDS = 300.0
-VerifierFlag = Annotated[bool, typer.Option("--with-verifier", help=f"Write {VERIFIER} beside it, which needs no dwd.")]
+VerifierFlag = Annotated[
+    bool,
+    typer.Option("--with-verifier", help=f"Also write {VERIFIER}, a verifier that runs without dwd, next to the file."),
+]
 
 
 class Format(StrEnum):
@@ -36,19 +39,22 @@ class Format(StrEnum):
 
 def export(
     sink: Output,
-    file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")],
+    file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")],
     form: Annotated[
-        Format | None, typer.Option("--format", help="Default: as the file's name ends, else jsonl.")
+        Format | None, typer.Option("--format", help="Output format; default: from the file extension, or jsonl.")
     ] = None,
     only: filters.ExportFilter = filters.Filter(),
     with_verifier: VerifierFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Export records. JSON Lines are signed; with no filter but a period they also prove that none is left out."""
+    """Export audit records.
+
+    JSON Lines exports are signed. If filtered only by time, they also prove that no record is missing.
+    """
     path = Path(file)
     form = form or next((one for one in Format if path.suffix.lower() == f".{one}"), Format.JSONL)
     if with_verifier and (form is not Format.JSONL or file == "-"):
-        raise InvalidArgument("dwctl.usage", "the verifier reads files of JSON Lines", hint="export to FILE.jsonl")
+        raise InvalidArgument("dwctl.usage", "--with-verifier requires a JSON Lines file", hint="export to FILE.jsonl")
     wanted = only.conditions()
     records = size = 0
     with admin(context) as client:
@@ -67,11 +73,14 @@ def export(
 def prove(
     sink: Output,
     record: filters.SequenceArgument,
-    file: Annotated[Path, typer.Argument(help="Where to write the proof.")],
+    file: Annotated[Path, typer.Argument(help="Output file for the proof.")],
     with_verifier: VerifierFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Write the proof that one record is in the trail. It shows no other record, and is verified offline."""
+    """Write a proof that a record is in the audit log.
+
+    The proof reveals no other record and can be verified offline.
+    """
     with admin(context) as client:
         request = client.audit_pb.ProveRecordRequest(sequence=record)
         found = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
@@ -88,7 +97,7 @@ def exported(
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
     stale = False
     with sink.progress(unit="records") as progress:
-        task = progress.add_task("reading the trail", total=None)
+        task = progress.add_task("reading the audit log", total=None)
         for piece in client.stream(client.audit.ExportAudit, request, seconds=EXPORT_SECONDS):
             if piece.total:
                 progress.update(task, completed=piece.done, total=piece.total)

@@ -12,9 +12,9 @@ from dwd.base.frozen import frozen
 from dwd.base.instants import parse_time
 
 SEQUENCE_MAX = (1 << 63) - 1
-SequenceArgument = Annotated[int, typer.Argument(min=1, max=SEQUENCE_MAX, help="The record's number.")]
-Since = Annotated[str, typer.Option(help="From then on: 2h or 7d ago, 2026-03-01, or 2026-03-01T22:00Z.")]
-Until = Annotated[str, typer.Option(help="Before then; written as --since is.")]
+SequenceArgument = Annotated[int, typer.Argument(min=1, max=SEQUENCE_MAX, help="The record's sequence number.")]
+Since = Annotated[str, typer.Option(help="Start time: 2h or 7d (ago), 2026-03-01, or 2026-03-01T22:00Z.")]
+Until = Annotated[str, typer.Option(help="End time (exclusive), in the same format as --since.")]
 
 
 @frozen
@@ -23,15 +23,17 @@ class Filter:
 
     since: Since = ""
     until: Until = ""
-    user: Annotated[str, typer.Option(help="Only acts of this caller, like user/ann or operator/ann.")] = ""
-    bucket: Annotated[str, typer.Option(help="Only acts on this bucket.")] = ""
-    prefix: Annotated[str, typer.Option(help="Only acts on keys, or other targets, that begin so.")] = ""
-    action: Annotated[str, typer.Option(help="Only this action, like s3:GetObject.")] = ""
-    outcome: Annotated[str, typer.Option(help="Only ok, refused, failed or begun.")] = ""
-    kind: Annotated[str, typer.Option(help="Only admin, sign-in, key-use, read, write or system.")] = ""
-    address: Annotated[str, typer.Option(help="Only acts from this IP address.")] = ""
-    credential: Annotated[str, typer.Option(help="Only acts with the access key, token or session of this id.")] = ""
-    request_id: Annotated[str, typer.Option(help="Only this request.")] = ""
+    user: Annotated[str, typer.Option(help="Only events by this caller, such as user/ann or operator/ann.")] = ""
+    bucket: Annotated[str, typer.Option(help="Only events on this bucket.")] = ""
+    prefix: Annotated[str, typer.Option(help="Only events on keys or other targets with this prefix.")] = ""
+    action: Annotated[str, typer.Option(help="Only this action, such as s3:GetObject.")] = ""
+    outcome: Annotated[str, typer.Option(help="Filter by outcome: ok, refused, failed or begun.")] = ""
+    kind: Annotated[str, typer.Option(help="Filter by kind: admin, sign-in, key-use, read, write or system.")] = ""
+    address: Annotated[str, typer.Option(help="Only events from this IP address.")] = ""
+    credential: Annotated[
+        str, typer.Option(help="Only events that used the access key, token or session with this ID.")
+    ] = ""
+    request_id: Annotated[str, typer.Option(help="Only events with this request ID.")] = ""
 
     def conditions(self) -> dict[str, Any]:
         """Returns the fields of an AuditFilter. Raises InvalidArgument."""

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 LIMIT_MAX = 100_000
 """More than this is for `export`, which holds nothing in memory."""
-STALE = "the trail has no quorum: newer records may exist"
+STALE = "the audit log has no quorum: newer records may exist"
 NO_CALLER = (
-    "callers are named like user/ann or operator/ann; "
-    "for a person, give --credential one of their keys in `dwctl compliance key list`"
+    "callers have the form user/ann or operator/ann; to search by person, pass --credential with one of their "
+    "keys from `dwctl compliance key list`"
 )
 _GRANTED = re.compile(r"person=(\S+) (?:grant|break-glass)=\w+$")
 _COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="what", is_state=True, folded_chars=40))
@@ -35,29 +35,29 @@ def query(
     client: Client,
     sink: Output,
     only: filters.Filter = filters.Filter(),
-    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="Number of recent records to show.")] = 50,
     before: Annotated[
-        int | None, typer.Option(min=2, max=filters.SEQUENCE_MAX, help="Only records before this one.")
+        int | None, typer.Option(min=2, max=filters.SEQUENCE_MAX, help="Only records before this sequence number.")
     ] = None,
 ) -> None:
-    """Show who did what, oldest first. Sealed records are searched too."""
+    """Search the audit log, oldest record first. Archived records are included."""
     wanted = only.conditions()
     found = _latest(client, wanted, limit, before - 1 if before else 0)
     sink.table(_table(found.records), as_document(found))
     if only.user and "/" not in only.user and not found.records:
         sink.note(NO_CALLER)
     if found.cursor:
-        sink.note(f"earlier records may fit too: add --before {found.cursor + 1}")
+        sink.note(f"earlier records may also match; add --before {found.cursor + 1}")
     if found.stale:
         sink.note(STALE)
 
 
 def show(sink: Output, record: filters.SequenceArgument, context: ContextOption = None) -> None:
-    """Show every field of one record."""
+    """Show all fields of an audit record."""
     with admin(context) as client:
         page = client.ask(client.audit.QueryAudit, client.audit_pb.QueryAuditRequest(cursor=record, limit=1))
     if not page.records or page.records[0].sequence != record:
-        raise NotFound("audit.no_such_record", f"the trail has no record {record}", hint="see `dwctl audit query`")
+        raise NotFound("audit.no_such_record", f"audit record {record} not found", hint="see `dwctl audit query`")
     found = as_document(page.records[0])
     texts = (f"  {name}: {visible(text)}" for name, text in found.items() if text and isinstance(text, str))
     sink.value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
@@ -65,12 +65,14 @@ def show(sink: Output, record: filters.SequenceArgument, context: ContextOption 
 
 def tail(
     sink: Output,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing records as they come.")] = False,
-    limit: Annotated[int, typer.Option("--limit", "-n", min=0, max=LIMIT_MAX, help="The latest so many.")] = 10,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new records as they arrive.")] = False,
+    limit: Annotated[
+        int, typer.Option("--limit", "-n", min=0, max=LIMIT_MAX, help="Number of recent records to show.")
+    ] = 10,
     only: filters.TailFilter = filters.Filter(),
     context: ContextOption = None,
 ) -> None:
-    """Print the latest records, a line each, and follow the trail."""
+    """Print the latest audit records, and optionally follow new ones."""
     wanted = only.conditions()
     with admin(context) as client:
         found = _latest(client, wanted, limit, 0)
@@ -109,7 +111,7 @@ def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Outp
 
     for found in live_view.follow(lambda: admin(context), print_new, patient=True):
         if isinstance(found, DwError) and found.code not in {trouble, "dwctl.deadline"}:  # every stream has an end
-            sink.note(f"asking other nodes: {found.message}")
+            sink.note(f"trying other nodes: {found.message}")
             trouble = found.code
 
 

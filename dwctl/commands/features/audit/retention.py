@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 ANCHOR_SECONDS = 60.0
 RESTART_SECONDS = 60.0
-NameArgument = Annotated[str, typer.Argument(help="What to call the anchor.")]
+NameArgument = Annotated[str, typer.Argument(help="The anchor's name.")]
 _ANCHOR_COLUMNS = (
     "anchor",
     Column(name="kind", rank=2),
@@ -33,7 +33,7 @@ _ANCHOR_COLUMNS = (
 
 
 def status(client: Client, sink: Output) -> None:
-    """Show how far the trail is signed, sealed and anchored."""
+    """Show how much of the audit log is signed, archived and anchored."""
     found = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     rows = ((a.name, a.kind, a.place, str(a.root), when(a.anchored_unix_ms), a.error or "-") for a in found.anchors)
     sink.page(_sentences(found), [table("anchors", _ANCHOR_COLUMNS, rows)], as_document(found))
@@ -42,14 +42,14 @@ def status(client: Client, sink: Output) -> None:
 
 
 def key(client: Client, sink: Output) -> None:
-    """Print the public key that signs the trail. Give it to auditors once, and apart from any export."""
+    """Print the public key of the audit log. Give it to auditors once, separately from any export."""
     found = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     sink.value({"public_key": found.public_key}, found.public_key)
 
 
 def rotate_key(client: Client, sink: Output, yes: YesFlag = False) -> None:
-    """Replace the key that signs the trail. After a break-in, run `dwctl keyring rotate` first."""
-    confirm("Replace the key of the audit trail? Auditors need the new one for all later exports.", yes=yes)
+    """Rotate the signing key of the audit log. After a security breach, run `dwctl keyring rotate` first."""
+    confirm("Rotate the audit log signing key? Auditors will need the new key for all later exports.", yes=yes)
     found = client.change(client.audit.RotateAuditKey, client.audit_pb.RotateAuditKeyRequest())
     sink.value(as_document(found), f"the new key is {found.public_key}; give it to your auditors")
 
@@ -57,43 +57,53 @@ def rotate_key(client: Client, sink: Output, yes: YesFlag = False) -> None:
 def restart(
     client: Client,
     sink: Output,
-    reason: Annotated[str, typer.Option(help="What happened. It stands in the new trail's note of the gap.")],
+    reason: Annotated[
+        str, typer.Option(help="What happened. This is recorded in the new audit log's entry about the gap.")
+    ],
     yes: YesFlag = False,
 ) -> None:
-    """Begin a new trail after all replicas of the old one were lost. Sealed segments stay in their bucket."""
-    confirm("Give up the records that were not sealed, and begin a new audit trail?", yes=yes)
+    """Start a new audit log after all replicas of the old one were lost. Archived segments stay in their bucket."""
+    confirm("Discard the records that were not archived, and start a new audit log?", yes=yes)
     request = client.audit_pb.RestartAuditRequest(reason=reason)
     found = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
-    sink.value(as_document(found), "a new trail has begun; its record audit:TrailRestarted tells of the gap")
+    sink.value(as_document(found), "started a new audit log; its audit:TrailRestarted record documents the gap")
 
 
 def seal(sink: Output, context: ContextOption = None) -> None:
-    """Sign a root now, and copy all records into the locked bucket without waiting for audit.seal_after."""
+    """Sign and archive all audit records now.
+
+    Signs a Merkle root and copies the records to the locked bucket without waiting for audit.seal_after.
+    """
     with admin(context) as client, sink.progress(unit="records") as progress:
-        task = progress.add_task("sealing", total=None)
+        task = progress.add_task("archiving", total=None)
         found = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest())
         while found.sealed < found.through:
             progress.update(task, completed=found.sealed, total=found.through)
             found = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest(through=found.through))
-    text = f"all records up to {found.sealed} are sealed in the bucket {found.bucket}"
-    sink.value(as_document(found), text if found.sealed else "the trail has no record to seal")
+    text = f"all records up to {found.sealed} are archived in bucket {found.bucket}"
+    sink.value(as_document(found), text if found.sealed else "there are no audit records to archive")
 
 
 def hold(
     client: Client,
     sink: Output,
-    reason: Annotated[str, typer.Option(help="Why the trail must be kept, like the number of a case.")] = "",
-    release: Annotated[bool, typer.Option("--release", help="End the hold. The retention stays.")] = False,
+    reason: Annotated[str, typer.Option(help="Reason for the legal hold, such as a case number.")] = "",
+    release: Annotated[
+        bool, typer.Option("--release", help="Release the legal hold. The retention period still applies.")
+    ] = False,
     yes: YesFlag = False,
 ) -> None:
-    """Place a legal hold on all sealed segments, present and future, so that they outlast their retention."""
+    """Place a legal hold on the archived audit log.
+
+    Existing and future segments are then kept beyond their retention period.
+    """
     if bool(reason) == release:
-        raise InvalidArgument("dwctl.usage", "give --reason, or say --release", hint="see `dwctl audit status`")
+        raise InvalidArgument("dwctl.usage", "pass either --reason or --release", hint="see `dwctl audit status`")
     if release:
-        confirm("Release the hold? Segments that are past their retention can then be deleted.", yes=yes)
+        confirm("Release the legal hold? Segments past their retention period can then be deleted.", yes=yes)
     found = client.change(client.audit.HoldAudit, client.audit_pb.HoldAuditRequest(reason=reason))
-    text = "the trail is under legal hold" if reason else "the legal hold is released"
-    following = "; `dwctl audit status` tells when every segment has followed" if found.relocking else ""
+    text = "the audit log is under legal hold" if reason else "the legal hold is released"
+    following = "; run `dwctl audit status` to see when all segments are updated" if found.relocking else ""
     sink.value(as_document(found), text + following)
 
 
@@ -104,38 +114,42 @@ def add_anchor(
     region: Annotated[str, typer.Option(help="Another region of the federation.")] = "",
     remote: Annotated[str, typer.Option(help="REMOTE/BUCKET[/PREFIX] of a bucket with object lock.")] = "",
     timestamp: Annotated[str, typer.Option(help="The URL of a time-stamping authority (RFC 3161).")] = "",
-    ca: Annotated[Path | None, typer.Option(help="With --timestamp: its root certificate, in PEM.")] = None,
+    ca: Annotated[
+        Path | None, typer.Option(help="With --timestamp: the time-stamping authority's root certificate (PEM).")
+    ] = None,
 ) -> None:
-    """Have the trail's roots kept outside the cluster from now on. The anchor is tried at once."""
+    """Add an anchor that stores the audit log's roots outside the cluster. The anchor is tested immediately."""
     places = [given for given in (("region", region), ("remote", remote), ("timestamp", timestamp)) if given[1]]
     if len(places) != 1 or bool(timestamp) != (ca is not None):
-        hint = "give --region, or --remote, or --timestamp with --ca"
-        raise InvalidArgument("dwctl.usage", "an anchor has one place", hint=hint)
+        hint = "pass --region, --remote, or --timestamp with --ca"
+        raise InvalidArgument("dwctl.usage", "an anchor needs exactly one destination", hint=hint)
     ((kind, place),), authority = places, b""
     if ca is not None:
         with blaming(ca):
             authority = read_keys(ca)
     request = client.audit_pb.AddAnchorRequest(name=name, kind=kind, place=place, authority=authority)
     found = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)
-    sink.value(as_document(found), f"the anchor {name} holds root {found.root}")
+    sink.value(as_document(found), f"anchor {name} stores root {found.root}")
 
 
 def remove_anchor(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Stop using an anchor. What it holds stays there, but `dwctl audit verify` no longer asks it."""
-    confirm(f"Stop anchoring the trail at {name}?", yes=yes)
+    """Stop using an anchor. Its stored roots are not deleted, but `dwctl audit verify` no longer checks them."""
+    confirm(f"Stop anchoring the audit log at {name}?", yes=yes)
     client.change(client.audit.RemoveAnchor, client.audit_pb.RemoveAnchorRequest(name=name))
-    sink.value({"name": name}, f"removed the anchor {name}")
+    sink.value({"name": name}, f"removed anchor {name}")
 
 
 def _sentences(found: audit_pb2.AuditStatus) -> Iterator[str]:
-    yield f"records:   {found.newest}" + (f", hot from {found.oldest_hot} on" if found.oldest_hot > 1 else "")
+    yield f"records:   {found.newest}" + (
+        f", in hot storage from record {found.oldest_hot}" if found.oldest_hot > 1 else ""
+    )
     yield "signed:    " + (f"up to record {found.rooted}, by root {found.roots}" if found.roots else "no root yet")
-    yield "sealed:    " + (f"up to record {found.sealed}, in {found.bucket}" if found.sealed else "nothing yet")
+    yield "archived:  " + (f"up to record {found.sealed}, in {found.bucket}" if found.sealed else "nothing yet")
     yield f"retention: {found.retention_years} years, under compliance lock"
     if found.hold:
         yield f"hold:      {found.hold}"
     if found.relocking:
-        yield "locks:     being changed, segment by segment"
+        yield "locks:     being updated, one segment at a time"
     yield from (f"space:     {shortage}" for shortage in found.shortages)
     yield f"key:       {found.public_key}"
-    yield from (f"former:    {one.public_key}, until {when(one.retired_unix_ms)}" for one in found.former_keys)
+    yield from (f"old key:   {one.public_key}, until {when(one.retired_unix_ms)}" for one in found.former_keys)

@@ -22,16 +22,22 @@ NameArgument = Annotated[str, typer.Argument(help="The sink's name.")]
 SecretFileOption = Annotated[
     str | None,
     typer.Option(
-        help="A file with Splunk's token, Elastic's API key or password, or for syslog and cef a client's certificate "
-        "and key in PEM; - is standard input."
+        help=(
+            "File with the Splunk token, the Elastic API key or password, or (for syslog and cef) a PEM client "
+            "certificate and key; - reads standard input."
+        )
     ),
 ]
 MessageBytesOption = Annotated[
     int | None,
-    typer.Option(min=0, max=2**30, help="Syslog and cef: cut longer messages; 0 cuts none. A new sink has 8000."),
+    typer.Option(
+        min=0,
+        max=2**30,
+        help="syslog and cef: truncate messages to this size; 0 disables truncation. New sinks use 8000.",
+    ),
 ]
 NetworkOption = Annotated[
-    list[str] | None, typer.Option(help="Its address may lie in this private network, like 10.1.0.0/16.")
+    list[str] | None, typer.Option(help="Allow an address in this private network, such as 10.1.0.0/16.")
 ]
 
 
@@ -43,24 +49,26 @@ def add(
     kind: Annotated[str, typer.Argument(help="splunk, elastic, syslog or cef.")],
     endpoint: Annotated[str, typer.Argument(help="https://HOST:PORT, or tls://HOST:PORT for syslog and cef.")],
     secret_file: SecretFileOption = None,
-    user: Annotated[str, typer.Option(help="Elastic: the secret is this user's password.")] = "",
-    index: Annotated[str, typer.Option(help="Splunk's index, or Elastic's index or data stream.")] = "",
+    user: Annotated[
+        str, typer.Option(help="Elastic: authenticate as this user, with the secret as the password.")
+    ] = "",
+    index: Annotated[str, typer.Option(help="The Splunk index, or the Elastic index or data stream.")] = "",
     security_only: Annotated[
-        bool, typer.Option("--security-only", help="Leave out access to objects that was not refused.")
+        bool, typer.Option("--security-only", help="Omit object access events, unless access was denied.")
     ] = False,
     from_start: Annotated[
-        bool, typer.Option("--from-start", help="Begin with the oldest record at hand, and not with the next one.")
+        bool, typer.Option("--from-start", help="Start from the oldest available record instead of the next new one.")
     ] = False,
     max_message_bytes: MessageBytesOption = None,
     allow_network: NetworkOption = None,
     ca: AuthorityOption = None,
     replace: Annotated[
-        bool, typer.Option("--replace", help="Replace the sink of this name, and go on where it has got to.")
+        bool, typer.Option("--replace", help="Replace an existing sink with this name, and resume from its position.")
     ] = False,
 ) -> None:
-    """Add a sink, which is sent the audit trail from now on. Its secret is kept sealed, and never shown again."""
+    """Add a sink that receives the audit log. Its secret is stored encrypted and is never shown again."""
     if "@" in endpoint or "?" in endpoint:
-        raise InvalidArgument("siem.bad_sink", "the address takes no secret", hint="see --secret-file")
+        raise InvalidArgument("siem.bad_sink", "the endpoint must not contain a secret", hint="see --secret-file")
     secret = read_option_secret(
         "--secret-file",
         secret_file,
@@ -83,19 +91,21 @@ def add(
         replace=replace,
     )
     made = client.change(client.siem.AddSink, request)
-    text = f"sink {made.name} at {made.endpoint} is sent {_takes(made)} records from number {made.next_sequence} on"
+    text = (
+        f"sink {made.name} at {made.endpoint} receives {_takes(made)} records, starting at record {made.next_sequence}"
+    )
     sink.value(as_document(made), f"{text}\nnext: dwctl security siem test {made.name}")
     if made.message_bytes_max:
-        sink.note(f"messages are cut to {made.message_bytes_max:,} bytes: see --max-message-bytes")
+        sink.note(f"messages are truncated to {made.message_bytes_max:,} bytes; see --max-message-bytes")
     if kind in {"syslog", "cef"}:
-        sink.note("syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`")
+        sink.note("syslog has no acknowledgments; if the receiver crashes, fill gaps with `dwctl audit export`")
     elif kind == "splunk":
-        sink.note("Splunk answers before it indexes: after it crashes, fill gaps with `dwctl audit export`")
+        sink.note("Splunk responds before indexing; if it crashes, fill gaps with `dwctl audit export`")
 
 
 @app.command("list", epilog="Example: dwctl security siem list")
 def list_(client: Client, sink: Output) -> None:
-    """List the sinks, how many records each is behind, and why one fails."""
+    """List sinks with their backlog and errors."""
     found = client.ask(client.siem.ListSinks, client.siem_pb.ListSinksRequest())
     columns = (
         "name",
@@ -109,25 +119,25 @@ def list_(client: Client, sink: Output) -> None:
     out.table(table("sinks", columns, map(_row, found.sinks)), as_document(found))
     for one in found.sinks:
         if one.failure:
-            out.note(f"{one.name} has failed since {when(one.failing_since_unix_ms)}: {one.failure}")
+            out.note(f"{one.name} has been failing since {when(one.failing_since_unix_ms)}: {one.failure}")
     if not found.sinks:
-        out.note("the audit trail is sent nowhere: see `dwctl security siem add --help`")
+        out.note("no sinks are configured; see `dwctl security siem add --help`")
 
 
 @app.command(epilog="Example: dwctl security siem remove soc --yes")
 def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Remove a sink and its secret. It never gets the records that it is behind."""
-    confirm(f"Remove sink {name} and its secret? It is sent no more records.", yes=yes, name=name)
+    """Remove a sink and its secret. Records not yet delivered will not be sent."""
+    confirm(f"Remove sink {name} and its secret? It will receive no more records.", yes=yes, name=name)
     client.change(client.siem.RemoveSink, client.siem_pb.RemoveSinkRequest(name=name))
     sink.value({"removed": name}, f"removed sink {name}")
 
 
 @app.command("test", epilog="Example: dwctl security siem test soc")
 def try_out(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
-    """Send a sink one test event. The exit code is 1 unless it took it."""
+    """Send a test event to a sink. Exits 1 if delivery fails."""
     with admin(context) as client:
         found = client.change(client.siem.TestSink, client.siem_pb.TestSinkRequest(name=name))
-    text = f"failed: {found.failure}" if found.failure else "took the event siem:Test"
+    text = f"failed: {found.failure}" if found.failure else "accepted the event siem:Test"
     sink.value(as_document(found), f"sink {name} {text}")
     if found.failure:
         raise typer.Exit(Exit.FAILED)

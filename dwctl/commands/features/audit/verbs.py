@@ -21,4 +21,4 @@ app.command(epilog="Example: dwctl audit hold --reason 'case 2026-114'")(retenti
 anchor = typer.Typer(no_args_is_help=True)
 anchor.command("add", epilog="Example: dwctl audit anchor add offsite --remote aws/audit-roots")(retention.add_anchor)
 anchor.command("remove", epilog="Example: dwctl audit anchor remove offsite")(retention.remove_anchor)
-app.add_typer(anchor, name="anchor", help="Places outside the cluster that keep the trail's roots: add, remove.")
+app.add_typer(anchor, name="anchor", help="Manage external anchors for the audit log's roots: add, remove.")

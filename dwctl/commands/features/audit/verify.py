@@ -23,26 +23,29 @@ if TYPE_CHECKING:
     from dwd.base.formats.audit.verifier import Summary
 
 Anchored = list[tuple[int, bytes]]
-_KEY_HINT = "give --key what `dwctl audit key` printed, or a file that holds it"
+_KEY_HINT = "pass --key with the output of `dwctl audit key`, or a file that contains it"
 
 
 def verify(
     sink: Output,
     file: Annotated[
-        Path | None, typer.Argument(help="An export or a proof; no cluster is needed. Default: the cluster's trail.")
+        Path | None, typer.Argument(help="An export or proof to verify offline. Default: the cluster's audit log.")
     ] = None,
     key: Annotated[
-        str | None, typer.Option(help="The public key, or its file. A FILE is only verified with it.")
+        str | None, typer.Option(help="The public key, or a file that contains it. Required to verify a FILE.")
     ] = None,
     anchor: Annotated[
-        list[str] | None, typer.Option(help="NUMBER-DIGEST of a root that must be there; repeatable.")
+        list[str] | None, typer.Option(help="NUMBER-DIGEST of a root that must be present; repeatable.")
     ] = None,
     since: filters.Since = "",
     until: filters.Until = "",
-    skip_anchors: Annotated[bool, typer.Option("--skip-anchors", help="Do not ask the cluster's anchors.")] = False,
+    skip_anchors: Annotated[bool, typer.Option("--skip-anchors", help="Do not check the cluster's anchors.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Verify hashes, chain, roots, signatures and anchors; exit 1 at the first fault, and 5 if an anchor is unread."""
+    """Verify the audit log's hashes, chain, roots, signatures and anchors.
+
+    Exits 1 at the first error, or 5 if an anchor cannot be read.
+    """
     anchors, period = _anchors(anchor or ()), filters.Filter(since=since, until=until).conditions()
     if file is None:
         if key == "":
@@ -52,7 +55,11 @@ def verify(
             _verify_cluster(client, pinned, anchors, period, sink, ask_anchors=not skip_anchors)
         return
     if since or until or skip_anchors:
-        raise InvalidArgument("dwctl.usage", "a file is verified as a whole", hint="give it only --key and --anchor")
+        raise InvalidArgument(
+            "dwctl.usage",
+            "--since, --until and --skip-anchors cannot be used with a file",
+            hint="pass only --key and --anchor",
+        )
     with closing(_read(file, sink)) as chunks:
         summary = _checked(chunks, pinned_key(key or ""), anchors, partial=False)
     sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
@@ -63,11 +70,13 @@ def pinned_key(text: str) -> bytes:
     from dwd.base.formats.audit.verifier import KEY, parse_key
 
     if not text:
-        raise InvalidArgument("audit.key", "a file cannot vouch for itself, so its key is needed", hint=_KEY_HINT)
+        raise InvalidArgument("audit.key", "a public key is required to verify a file", hint=_KEY_HINT)
     try:
         return parse_key(text if KEY.fullmatch(text) else read_text(Path(text)))
     except (OSError, ValueError):
-        raise InvalidArgument("audit.key", "that is neither a public key nor its file", hint=_KEY_HINT) from None
+        raise InvalidArgument(
+            "audit.key", "--key is neither a public key nor a readable key file", hint=_KEY_HINT
+        ) from None
 
 
 def _verify_cluster(
@@ -89,13 +98,13 @@ def _verify_cluster(
         chunks = (piece.data for piece in pieces)
         summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
-        message = "\n".join(["the chain is intact, but these anchors did not vouch for it:", *map(visible, unread)])
-        raise Unavailable("audit.anchors_unread", message, hint="mend them, or say --skip-anchors")
+        message = "\n".join(["the chain is intact, but these anchors could not confirm it:", *map(visible, unread)])
+        raise Unavailable("audit.anchors_unread", message, hint="fix the anchors, or pass --skip-anchors")
     sink.value(asdict(summary), "\n".join(summary.lines()))
     if key is None:
-        sink.note("the key is the one that the cluster names; --key pins it")
+        sink.note("verified with the key reported by the cluster; pass --key to pin a trusted key")
     if not status.anchors:
-        sink.note("there is no anchor outside the cluster: `dwctl audit anchor add`")
+        sink.note("no external anchor is configured; see `dwctl audit anchor add`")
 
 
 def _checked(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:
@@ -107,7 +116,7 @@ def _checked(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial:
             verifier.feed(chunk)
         return verifier.finish()
     except Broken as broken:
-        hint = "check that the key is this cluster's; then keep the evidence, and treat it as an incident"
+        hint = "check that the key belongs to this cluster; if so, preserve the evidence and treat this as an incident"
         raise Corrupt("audit.broken", str(broken), hint=hint, fault=broken.fault.value, line=broken.line) from None
 
 
@@ -117,7 +126,7 @@ def _anchors(names: Iterable[str]) -> Anchored:
     try:
         return [read_anchor(name) for name in names]
     except ValueError as error:
-        raise InvalidArgument("audit.anchor", str(error), hint="give the name of the anchor's object") from None
+        raise InvalidArgument("audit.anchor", str(error), hint="pass the name of the anchor's object") from None
 
 
 def _read(file: Path, sink: Output) -> Generator[bytes, None, None]:

@@ -33,12 +33,12 @@ class Depth(StrEnum):
 
 
 @app.command(epilog="Example: dwctl backup keygen vault.key")
-def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Where to write it.")]) -> None:
-    """Write an identity that opens backups, and print its recipient. This needs no cluster."""
+def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file for the identity.")]) -> None:
+    """Generate an identity (private key) for backups, and print its recipient. No cluster is needed."""
     from dwctl.commands.features.backup.offline import write_identity
 
     recipient = write_identity(file)
-    sink.note(f"keep {file} away from the cluster: once that is lost, only an identity opens its backups")
+    sink.note(f"store {file} outside the cluster: if the cluster is lost, only an identity can decrypt its backups")
     sink.value({"identity": str(file), "recipient": recipient}, recipient)
 
 
@@ -46,10 +46,10 @@ def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Where to wri
 def list_(
     sink: Output,
     name: RepoArgument,
-    policy: Annotated[str, typer.Option(help="Only those of this policy.")] = "",
+    policy: Annotated[str, typer.Option(help="Only backups of this policy.")] = "",
     context: ContextOption = None,
 ) -> None:
-    """List the backups, the times that can be restored, and the gaps. Exits with 1 if a manifest is damaged."""
+    """List backups, restorable time ranges and gaps. Exits 1 if a manifest is damaged."""
     with admin(context) as client:
         request = client.repositories_pb.ListBackupsRequest(name=name, policy=policy)
         reply = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS)
@@ -77,7 +77,7 @@ def list_(
 
 @app.command(epilog="Example: dwctl backup show vault b17")
 def show(client: Client, sink: Output, name: RepoArgument, backup: BackupArgument) -> None:
-    """Show one backup: its scope, its size, its roots, and the run that made it."""
+    """Show a backup's scope, size, roots and the job that created it."""
     request = client.repositories_pb.ListBackupsRequest(name=name, backup=backup or "-")
     one = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS).backups[0]
     facts = {
@@ -99,20 +99,20 @@ def hold(
     sink: Output,
     name: RepoArgument,
     backup: BackupArgument,
-    reason: Annotated[str, typer.Option(help="Why it must be kept.")] = "",
-    release: Annotated[bool, typer.Option("--release", help="Lift the hold.")] = False,
+    reason: Annotated[str, typer.Option(help="Reason for the legal hold.")] = "",
+    release: Annotated[bool, typer.Option("--release", help="Release the legal hold.")] = False,
     yes: YesFlag = False,
 ) -> None:
-    """Put a legal hold on a backup, so that no prune removes it."""
+    """Place a legal hold on a backup, so that it is not pruned."""
     if release:
-        confirm(f"Lift the legal hold on {backup}? The next prune may remove it.", yes=yes)
+        confirm(f"Release the legal hold on {backup}? The next prune may remove the backup.", yes=yes)
     request = client.repositories_pb.HoldBackupRequest(name=name, backup=backup, reason=reason, release=release)
     job = client.change(client.repositories.HoldBackup, request, seconds=TARGET_SECONDS).job
-    text = f"{backup} is {'released' if release else 'held'}"
+    text = f"{backup} is {'released from' if release else 'under'} legal hold"
     if job:
-        text += f"; the target's object lock follows: see `dwctl job watch {job}`"
+        text += f"; the target's object lock is being updated, see `dwctl job watch {job}`"
     elif not release:
-        text += "; this binds prunes only, as the target offers no object lock"
+        text += "; this only prevents pruning, because the target has no object lock"
     sink.value({"backup": backup, "held": not release, "job": job}, text)
 
 
@@ -121,11 +121,13 @@ def verify(
     client: Client,
     sink: Output,
     name: RepoArgument,
-    depth: Annotated[Depth, typer.Option(help="content reads every byte; restore is a drill.")] = Depth.CATALOGUE,
-    timeout: Annotated[str, typer.Option(help="Give up after so long; default: 12h, and 30d for the content.")] = "",
+    depth: Annotated[
+        Depth, typer.Option(help="content reads every byte; restore runs a restore drill.")
+    ] = Depth.CATALOGUE,
+    timeout: Annotated[str, typer.Option(help="Maximum run time; default: 12h, or 30d for --depth content.")] = "",
     wait: WaitFlag = True,
 ) -> None:
-    """Verify a repository. Exits with 1 unless the verdict is SUCCESSFUL."""
+    """Verify a repository. Exits 1 unless the result is SUCCESSFUL."""
     kind, how = (
         ("drill.run", {"scenario": "full-restore"})
         if depth is Depth.RESTORE
@@ -141,9 +143,9 @@ def prune(
     sink: Output,
     flags: ForcibleJobFlags,
     name: RepoArgument,
-    forget: Annotated[list[str] | None, typer.Option(help="Remove this backup too, even if it is unreadable.")] = None,
+    forget: Annotated[list[str] | None, typer.Option(help="Also remove this backup, even if it is unreadable.")] = None,
 ) -> None:
-    """Remove the backups that no retention keeps. This is refused while one that stays is damaged."""
+    """Remove backups that are past their retention. Fails if a backup that would be kept is damaged."""
     arguments = {"repo": name, **({"forget": ",".join(forget)} if forget else {})}
     run_job(client, sink, "backup.prune", arguments, flags, destroys=name)
 

@@ -42,7 +42,11 @@ A = TypeVar("A")
 def write_identity(file: Path) -> str:
     """Returns the recipient of a new identity. Raises AlreadyExists, StorageFailed."""
     if file.is_symlink() or file.exists():
-        raise AlreadyExists("backup.identity_exists", f"{file} exists", hint="name another file: backups may need it")
+        raise AlreadyExists(
+            "backup.identity_exists",
+            f"{file} already exists",
+            hint="choose another file; backups may depend on the existing one",
+        )
     identity = new_identity()
     write_private(file, identity.text().encode())
     return identity.recipient
@@ -125,14 +129,18 @@ class Opened:
                     continue
                 count, size = count + 1, size + one.content.size
                 if file.parent == directory / extraction.ODD_KEYS:
-                    self._sink.note(f"{_shown(one.name)} is {file}")
-        fate = "left out" if skip_disabled_keys else "included, as --skip-disabled-keys was not passed"
+                    self._sink.note(f"extracted {_shown(one.name)} as {file}")
+        fate = "skipped" if skip_disabled_keys else "included, because --skip-disabled-keys was not passed"
         for key, number in by_disabled_key.items():
-            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} under it {fate}")
+            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} encrypted with it {fate}")
         if choice.bucket and not count + failed:
-            message = f"{choice.bucket}/{choice.prefix} held nothing to extract at {time_of(view.stamp)}"
-            raise NotFound("restore.not_in_backup", message, hint="see --objects, or name an earlier time with --at")
-        said = f"extracted {counted(count, 'object')} of {format_bytes(size)} to {directory}"
+            message = f"{choice.bucket}/{choice.prefix} had no objects to extract at {time_of(view.stamp)}"
+            raise NotFound(
+                "restore.not_in_backup",
+                message,
+                hint="list objects with --objects, or specify an earlier time with --at",
+            )
+        said = f"extracted {counted(count, 'object')} ({format_bytes(size)}) to {directory}"
         said += f"; {failed} failed" if failed else ""
         self._sink.value({"objects": count, "bytes": size, "failed": failed, "troubles": troubles}, said)
         return troubles
@@ -150,7 +158,7 @@ class Opened:
         backups, findings = len(chain.manifests), [*census.findings.values(), *incomplete(chain)]
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
-        said = f"{verdict}: {counted(backups, 'backup')} in {files} files of {format_bytes(size)}, all read"
+        said = f"{verdict}: read {counted(backups, 'backup')} in {files} files ({format_bytes(size)})"
         self._sink.value(document, said)
         return findings
 
@@ -172,7 +180,7 @@ class Opened:
                 with suppress(DwError):
                     if (await repository.reload()).generation != generation:
                         self._sink.note(
-                            "the repository was pruned or changed meanwhile; if files were missing, begin again"
+                            "the repository was pruned or changed while it was being read; if files were missing, retry"
                         )
 
             try:
@@ -188,7 +196,7 @@ class Opened:
         except (Corrupt, NotFound, VersionRefused) as error:
             if required:
                 raise
-            self._sink.note(f"it is not known which named keys are disabled: {error.message}")
+            self._sink.note(f"cannot determine which named keys are disabled: {error.message}")
             return set()
 
     async def _view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
@@ -214,10 +222,12 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
                 async with _repository(str(volume), identity) as repository:
                     inventory, lacking = await import_volume(repository, target)
             except Corrupt as error:
-                raise Corrupt(error.code, f"{volume}: {error.message}", hint="use another copy of it") from error
+                raise Corrupt(
+                    error.code, f"{volume}: {error.message}", hint="use another copy of the volume"
+                ) from error
             labels.append(inventory.label)
             sink.note(f"verified {inventory.label}")
-    said = f"{to} still lacks the volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
+    said = f"{to} is still missing volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
     document = {"verified": labels, "lacking": lacking, "complete": bool(to) and not lacking}
     sink.value(document, said if to else f"verified {counted(len(labels), 'volume')}")
 
@@ -230,8 +240,8 @@ async def _repository(location: str, identity: Path) -> AsyncIterator[Repository
         except NotFound as error:
             if error.code != "repository.none":
                 raise
-            hint = "give the location of a whole repository, not its name; a volume is like tapes/volume-0001"
-            raise NotFound(error.code, f"there is no repository or volume at {location}", hint=hint) from error
+            hint = "pass the repository's location, not its name, or a volume such as tapes/volume-0001"
+            raise NotFound(error.code, f"no repository or volume found at {location}", hint=hint) from error
         yield repository
 
 

@@ -23,12 +23,14 @@ ASK_SECONDS = 60.0
 _KEPT = ("last", "daily", "weekly", "monthly", "yearly", "point_in_time_days")
 
 app = typer.Typer(
-    name="policy", help="Policies: what is backed up, where to, when and for how long.", no_args_is_help=True
+    name="policy", help="Manage backup policies: scope, repository, schedule and retention.", no_args_is_help=True
 )
 PolicyArgument = Annotated[str, typer.Argument(help="The name of the policy.")]
-Periods = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep one backup each for so many periods.")]
-Last = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep so many of the newest backups.")]
-Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep every moment of so many days restorable.")]
+Periods = Annotated[
+    int | None, typer.Option(min=0, max=36500, help="Keep one backup per period for this many periods.")
+]
+Last = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep this many of the newest backups.")]
+Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Allow point-in-time restores for this many days.")]
 
 
 @app.command("set", epilog="Example: dwctl backup policy set nightly --repo vault --schedule daily --continuous")
@@ -36,17 +38,27 @@ def set_(
     client: Client,
     sink: Output,
     name: PolicyArgument,
-    repo: Annotated[str | None, typer.Option(help="The repository; a new policy needs one.")] = None,
-    bucket: Annotated[str | None, typer.Option(help="Only this bucket; '' stands for the whole cluster.")] = None,
-    prefix: Annotated[str | None, typer.Option(help="Only the bucket's keys that begin so.")] = None,
-    schedule: Annotated[str | None, typer.Option(help="hourly, daily, weekly, monthly, cron's fields, or off.")] = None,
-    zone: Annotated[str | None, typer.Option(help="The time zone of schedule and retention; at first UTC.")] = None,
-    window: Annotated[str | None, typer.Option(help="Leave out a run that cannot begin so soon, like 2h.")] = None,
-    continuous: Annotated[bool | None, typer.Option(help="Archive every change, to restore any moment.")] = None,
-    urgent: Annotated[bool | None, typer.Option(help="Run at full speed also while clients are busy.")] = None,
-    bandwidth: Annotated[str | None, typer.Option(help="Bytes a second, like 50MiB; 0 sets no limit.")] = None,
-    hold_bytes: Annotated[str | None, typer.Option(help="What a shard keeps of unsaved changes, like 8GiB.")] = None,
-    rpo: Annotated[str | None, typer.Option(help="Raise an alarm when a change stays unsaved so long.")] = None,
+    repo: Annotated[str | None, typer.Option(help="The repository; required for a new policy.")] = None,
+    bucket: Annotated[str | None, typer.Option(help="Back up only this bucket; '' means the whole cluster.")] = None,
+    prefix: Annotated[str | None, typer.Option(help="Back up only the bucket's keys with this prefix.")] = None,
+    schedule: Annotated[
+        str | None, typer.Option(help="hourly, daily, weekly, monthly, a cron expression, or off.")
+    ] = None,
+    zone: Annotated[
+        str | None, typer.Option(help="Time zone for the schedule and retention. New policies use UTC.")
+    ] = None,
+    window: Annotated[
+        str | None, typer.Option(help="Skip a run that cannot start within this time, such as 2h.")
+    ] = None,
+    continuous: Annotated[bool | None, typer.Option(help="Archive every change, for point-in-time restores.")] = None,
+    urgent: Annotated[bool | None, typer.Option(help="Run at full speed even while clients are busy.")] = None,
+    bandwidth: Annotated[str | None, typer.Option(help="Bytes per second, such as 50MiB; 0 means unlimited.")] = None,
+    hold_bytes: Annotated[
+        str | None, typer.Option(help="Maximum size per shard of changes not yet backed up, such as 8GiB.")
+    ] = None,
+    rpo: Annotated[
+        str | None, typer.Option(help="Raise an alarm when a change is not backed up within this time.")
+    ] = None,
     keep_last: Last = None,
     keep_daily: Periods = None,
     keep_weekly: Periods = None,
@@ -54,7 +66,10 @@ def set_(
     keep_yearly: Periods = None,
     keep_point_in_time: Days = None,
 ) -> None:
-    """Make a policy, or change the settings that are named. Without any --keep option all backups are kept."""
+    """Create or update a backup policy.
+
+    Omitted options keep their values. Without any --keep option, all backups are kept.
+    """
     settings = client.backups_pb.BackupSettings(
         repo=repo,
         bucket=bucket,
@@ -81,7 +96,7 @@ def set_(
 
 @app.command("list", epilog="Example: dwctl backup policy list --json")
 def list_(client: Client, sink: Output) -> None:
-    """List the policies with their settings."""
+    """List backup policies with their settings."""
     reply = _ask(client, "")
     rows = [
         (one.name, one.settings.repo, _scope(one.settings), _times(one.settings), _keeps(one.settings))
@@ -93,27 +108,27 @@ def list_(client: Client, sink: Output) -> None:
 
 @app.command(epilog="Example: dwctl backup policy show nightly")
 def show(client: Client, sink: Output, name: PolicyArgument) -> None:
-    """Show the settings and the state of a policy."""
+    """Show a policy's settings and status."""
     for one in _ask(client, name).policies:
         sink.value(as_document(one), "\n".join((*_lines(one), *(f"ALARM: {text}" for text in one.alarms))))
 
 
 @app.command(epilog="Example: dwctl backup policy remove nightly --yes")
 def remove(client: Client, sink: Output, name: PolicyArgument, yes: YesFlag = False) -> None:
-    """Stop backing up under a policy. The backups that it has taken stay."""
-    confirm(f"Remove policy {name}? Its scope is no longer backed up.", yes=yes, name=name)
+    """Remove a backup policy. Its existing backups are kept."""
+    confirm(f"Remove policy {name}? Its data will no longer be backed up.", yes=yes, name=name)
     client.change(client.backups.RemoveBackupPolicy, client.backups_pb.RemoveBackupPolicyRequest(name=name))
-    sink.value({"removed": name}, f"removed policy {name}; its backups stay")
+    sink.value({"removed": name}, f"removed policy {name}; its backups are kept")
 
 
 def run(
     client: Client,
     sink: Output,
     policy: PolicyArgument,
-    full: Annotated[bool, typer.Option("--full", help="Read every version anew, and not only the changes.")] = False,
+    full: Annotated[bool, typer.Option("--full", help="Read every version again, not only the changes.")] = False,
     wait: WaitFlag = True,
 ) -> None:
-    """Take a backup now. It copies only the blocks that the repository lacks."""
+    """Run a backup now. Only blocks that are missing from the repository are copied."""
     arguments = {"policy": policy, "full": "true"} if full else {"policy": policy}
     job = start_job(client, sink, "backup.run", arguments, wait=wait)
     concluded(follow_job(client, sink, job), sink)
@@ -123,15 +138,18 @@ def status(
     client: Client,
     sink: Output,
     policy: Annotated[str, typer.Argument(help="Only this policy.", show_default=False)] = "",
-    check: Annotated[bool, typer.Option("--check", help="Exit 1 on an alarm, or if there is no policy.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Exit 1 if there is an alarm or no policy.")] = False,
 ) -> None:
-    """Show what a disaster would cost now. The RPO is the age of the oldest change that is not saved yet."""
+    """Show backup status and how much data a disaster would lose now.
+
+    The RPO is the age of the oldest change that is not backed up yet.
+    """
     reply = _ask(client, policy)
     rows = [(one.name, _last(one), _next(one), _rpo(one), _until(one)) for one in reply.policies]
     columns = ("policy", "last backup", Column(name="next", rank=1), "rpo", "recoverable until")
     sink.table(table("policies", columns, rows), as_document(reply))
     alarms = dict.fromkeys(text for one in reply.policies for text in one.alarms)
-    for text in alarms if rows else ["nothing is backed up; begin with `dwctl backup policy set`"]:
+    for text in alarms if rows else ["nothing is backed up; create a policy with `dwctl backup policy set`"]:
         sink.note(f"ALARM: {text}")
     if check and (alarms or not rows):
         raise typer.Exit(Exit.FAILED)
@@ -147,7 +165,7 @@ def _number(text: str | None, parse: Callable[[str], int], *, bits: int) -> int 
     if text is None:
         return None
     if (number := parse(text)) >> bits:
-        raise InvalidArgument("dwctl.usage", f"{text[:40]} is too large", hint="name a smaller amount")
+        raise InvalidArgument("dwctl.usage", f"{text[:40]} is too large", hint="specify a smaller value")
     return number
 
 
@@ -157,8 +175,8 @@ def _lines(info: BackupPolicyInfo) -> Iterator[str]:
     yield f"policy {info.name}: {_scope(settings)} to repository {settings.repo}"
     yield f"  when        {_times(settings)}"
     yield f"  keeps       {_keeps(settings)}"
-    yield f"  speed       {speed}, {'urgent' if settings.urgent else 'gives way to clients'}"
-    yield f"  history     {format_bytes(info.held_bytes)} now, up to {format_bytes(settings.hold_bytes)} a shard"
+    yield f"  speed       {speed}, {'urgent' if settings.urgent else 'yields to clients'}"
+    yield f"  history     {format_bytes(info.held_bytes)} now, up to {format_bytes(settings.hold_bytes)} per shard"
     if settings.rpo_objective_seconds:
         yield f"  objective   rpo {format_duration(settings.rpo_objective_seconds)}"
     yield f"  next run    {_next(info)}"
@@ -166,7 +184,7 @@ def _lines(info: BackupPolicyInfo) -> Iterator[str]:
         yield f"  last backup {_last(info)}"
         yield f"  recoverable until {_until(info)}, rpo {_rpo(info)}"
     else:
-        yield f"Protection begins with the first backup: dwctl backup run {info.name}"
+        yield f"Data is not protected until the first backup: dwctl backup run {info.name}"
 
 
 def _scope(settings: BackupSettings) -> str:
@@ -175,7 +193,7 @@ def _scope(settings: BackupSettings) -> str:
 
 def _times(settings: BackupSettings) -> str:
     window = f" within {format_duration(settings.window_seconds)}" if settings.window_seconds else ""
-    runs = f"{settings.schedule} ({settings.zone}){window}" if settings.schedule else "by hand"
+    runs = f"{settings.schedule} ({settings.zone}){window}" if settings.schedule else "manual"
     return f"{runs}, continuous" if settings.continuous else runs
 
 
@@ -189,7 +207,7 @@ def _last(info: BackupPolicyInfo) -> str:
 
 
 def _next(info: BackupPolicyInfo) -> str:
-    return f"{info.running_job} runs" if info.running_job else when(info.next_unix_ms)
+    return f"{info.running_job} is running" if info.running_job else when(info.next_unix_ms)
 
 
 def _rpo(info: BackupPolicyInfo) -> str:

@@ -20,10 +20,12 @@ if TYPE_CHECKING:
 
 TARGET_SECONDS = 120.0
 
-app = typer.Typer(name="repo", help="Repositories: add, attach, list, show, schedule, remove.", no_args_is_help=True)
+app = typer.Typer(
+    name="repo", help="Manage backup repositories: add, attach, list, show, schedule, remove.", no_args_is_help=True
+)
 RepoArgument = Annotated[str, typer.Argument(help="The name of the repository.")]
-LocationArgument = Annotated[str, typer.Argument(help="/a/directory that all nodes share, or REMOTE:bucket/prefix.")]
-IdentityOption = Annotated[Path, typer.Option(help="A file that `dwctl backup keygen` wrote.")]
+LocationArgument = Annotated[str, typer.Argument(help="A /directory shared by all nodes, or REMOTE:bucket/prefix.")]
+IdentityOption = Annotated[Path, typer.Option(help="An identity file from `dwctl backup keygen`.")]
 EscrowOption = Annotated[list[str] | None, typer.Option(help="Add a recipient whose identity is kept offline.")]
 
 
@@ -33,11 +35,19 @@ def add(
     sink: Output,
     name: RepoArgument,
     location: LocationArgument,
-    recipient: Annotated[list[str], typer.Option(help="Who can open it, as `dwctl backup keygen` printed it.")],
+    recipient: Annotated[
+        list[str],
+        typer.Option(help="A recipient that can decrypt the repository, as printed by `dwctl backup keygen`."),
+    ],
     escrow: EscrowOption = None,
-    lock_days: Annotated[int, typer.Option(min=0, max=36500, help="Set the target's object lock for so long.")] = 0,
+    lock_days: Annotated[
+        int, typer.Option(min=0, max=36500, help="Apply object lock on the target for this many days.")
+    ] = 0,
 ) -> None:
-    """Make a repository in an empty place. It is pruned and its catalogue verified daily, and its content weekly."""
+    """Create a repository in an empty location.
+
+    It is pruned daily. Its catalog is verified daily and its content weekly.
+    """
     request = client.repositories_pb.AddRepositoryRequest(
         name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
     )
@@ -52,12 +62,17 @@ def attach(
     name: RepoArgument,
     location: LocationArgument,
     identity: IdentityOption,
-    take_over: Annotated[bool, typer.Option("--take-over", help="Write it from now on, in its owner's place.")] = False,
+    take_over: Annotated[
+        bool, typer.Option("--take-over", help="Take over write access from the cluster that owns the repository.")
+    ] = False,
     yes: YesFlag = False,
 ) -> None:
-    """Use a repository that exists. It is read-only unless it is taken over. The cluster does not keep the identity."""
+    """Attach an existing repository.
+
+    It is read-only unless you pass --take-over. The cluster does not store the identity.
+    """
     if take_over:
-        confirm(f"Take over {location}? The cluster that writes it now is refused from then on.", yes=yes)
+        confirm(f"Take over {location}? The cluster that owns it will no longer be able to write to it.", yes=yes)
     with blaming(identity, code="repository.bad_identity"):
         text = read_keys(identity, required=True).decode()
     request = client.repositories_pb.AddRepositoryRequest(
@@ -69,7 +84,7 @@ def attach(
 
 @app.command("list", epilog="Example: dwctl backup repo list --json")
 def list_(sink: Output, context: ContextOption = None) -> None:
-    """List the repositories with their verdicts. Exits with 1 if a verification or a prune failed or is overdue."""
+    """List repositories with their verification results. Exits 1 if a verification or prune failed or is overdue."""
     with admin(context) as client:
         reply = client.ask(client.repositories.ListRepositories, client.repositories_pb.ListRepositoriesRequest())
     depths = ("catalogue", "content", "restore")
@@ -84,7 +99,7 @@ def list_(sink: Output, context: ContextOption = None) -> None:
 
 @app.command(epilog="Example: dwctl backup repo show vault")
 def show(sink: Output, name: RepoArgument, context: ContextOption = None) -> None:
-    """Show who opens a repository, and what its verifications found. Exits with 1 on an alarm."""
+    """Show a repository's recipients and verification results. Exits 1 if there is an alarm."""
     with admin(context) as client:
         request = client.repositories_pb.ShowRepositoryRequest(name=name)
         found = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
@@ -97,13 +112,16 @@ def recipients(
     client: Client,
     sink: Output,
     name: RepoArgument,
-    add: Annotated[list[str] | None, typer.Option(help="Let this recipient open all backups.")] = None,
+    add: Annotated[list[str] | None, typer.Option(help="Add a recipient that can decrypt all backups.")] = None,
     escrow: EscrowOption = None,
-    remove: Annotated[list[str] | None, typer.Option(help="Take this recipient off the list.")] = None,
+    remove: Annotated[list[str] | None, typer.Option(help="Remove this recipient.")] = None,
     yes: YesFlag = False,
 ) -> None:
-    """Change who opens a repository. Its key stays the same, so an identity that leaked calls for a new repository."""
-    confirm(f"Change who can open repository {name}?", yes=yes)
+    """Change who can decrypt a repository.
+
+    The repository key does not change, so create a new repository if an identity has leaked.
+    """
+    confirm(f"Change who can decrypt repository {name}?", yes=yes)
     request = client.repositories_pb.ChangeRecipientsRequest(name=name, add=add, add_escrows=escrow, remove=remove)
     _print(sink, client.change(client.repositories.ChangeRecipients, request, seconds=TARGET_SECONDS))
 
@@ -113,21 +131,23 @@ def schedule(
     client: Client,
     sink: Output,
     name: RepoArgument,
-    work: Annotated[str, typer.Argument(help="A depth of verification (catalogue, content, restore), or prune.")],
-    cron: Annotated[str, typer.Argument(help="Five fields of cron, hourly, daily, weekly, monthly, or off.")],
+    work: Annotated[
+        str, typer.Argument(help="A verification depth (`catalogue`, `content` or `restore`), or `prune`.")
+    ],
+    cron: Annotated[str, typer.Argument(help="A five-field cron expression, hourly, daily, weekly, monthly, or off.")],
     zone: Annotated[str, typer.Option(help="The time zone, such as Europe/Berlin.")] = "UTC",
 ) -> None:
-    """Say when a repository is verified or pruned."""
+    """Schedule verification or pruning of a repository."""
     request = client.repositories_pb.ScheduleUpkeepRequest(name=name, work=work, cron=cron, zone=zone)
     _print(sink, client.change(client.repositories.ScheduleUpkeep, request))
 
 
 @app.command(epilog="Example: dwctl backup repo remove vault --yes")
 def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = False) -> None:
-    """Forget a repository. Its files stay. This is refused while a policy or a job uses it."""
-    confirm(f"Forget repository {name} and its key? Only an identity opens it afterwards.", yes=yes, name=name)
+    """Remove a repository from the cluster, but keep its files. Fails while a policy or job uses it."""
+    confirm(f"Remove repository {name} and its key? You will need an identity to open it again.", yes=yes, name=name)
     client.change(client.repositories.RemoveRepository, client.repositories_pb.RemoveRepositoryRequest(name=name))
-    sink.value({"removed": name}, f"removed repository {name}; its files were left as they are")
+    sink.value({"removed": name}, f"removed repository {name}; its files were not deleted")
 
 
 def sound_alarms(sink: Output, alarms: Iterable[str]) -> None:

@@ -12,8 +12,10 @@ from dwctl.session import Client, YesFlag, as_document
 
 KIND = "backup.restore"
 EXAMPLE = "Example: dwctl restore vault --bucket photos --to-bucket photos-before --at 2026-11-30T21:40:05Z"
-AtOption = Annotated[str, typer.Option(help="The instant to restore, like 2026-11-30T21:40:05Z; default: latest.")]
-BackupOption = Annotated[str, typer.Option(help="A backup to restore, like b17, instead of an instant.")]
+AtOption = Annotated[
+    str, typer.Option(help="The point in time to restore, such as 2026-11-30T21:40:05Z; default: latest.")
+]
+BackupOption = Annotated[str, typer.Option(help="Restore this backup, such as b17, instead of a point in time.")]
 
 
 def restore(
@@ -23,23 +25,36 @@ def restore(
     *,
     backup: BackupOption = "",
     at: AtOption = "",
-    policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
-    bucket: Annotated[str, typer.Option(help="The saved bucket; default: all.")] = "",
-    prefix: Annotated[str, typer.Option(help="Only keys that begin so.")] = "",
-    to_bucket: Annotated[str, typer.Option(help="Restore into this bucket; it is made if it is missing.")] = "",
-    prefix_map: Annotated[str, typer.Option(help="OLD=NEW: restore the keys under OLD, and put them under NEW.")] = "",
-    versions: Annotated[str, typer.Option(help="all, latest, conflicts (writes that lost), or none.")] = "all",
-    overwrite: Annotated[bool, typer.Option("--overwrite", help="Put saved objects over present ones.")] = False,
-    instant: Annotated[bool, typer.Option("--instant", help="Existing buckets read through to the backup.")] = False,
-    accounts: Annotated[bool, typer.Option("--accounts", help="Also users, keys, tokens, cluster settings.")] = False,
-    connect: Annotated[bool, typer.Option("--connect", help="Also remotes, lifecycle, notifications, logs.")] = False,
-    fresh: Annotated[bool, typer.Option("--fresh", help="Also what was deleted since an unfinished try.")] = False,
-    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
+    policy: Annotated[str, typer.Option(help="Use only backups of this policy.")] = "",
+    bucket: Annotated[str, typer.Option(help="The bucket to restore; default: all.")] = "",
+    prefix: Annotated[str, typer.Option(help="Only keys with this prefix.")] = "",
+    to_bucket: Annotated[str, typer.Option(help="Restore into this bucket, creating it if needed.")] = "",
+    prefix_map: Annotated[str, typer.Option(help="OLD=NEW: restore keys with prefix OLD to prefix NEW.")] = "",
+    versions: Annotated[
+        str, typer.Option(help="Versions to restore: all, latest, conflicts (writes that lost a conflict), or none.")
+    ] = "all",
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Overwrite existing objects.")] = False,
+    instant: Annotated[
+        bool, typer.Option("--instant", help="Serve reads of existing buckets from the backup during the restore.")
+    ] = False,
+    accounts: Annotated[
+        bool, typer.Option("--accounts", help="Also restore users, keys, tokens and cluster settings.")
+    ] = False,
+    connect: Annotated[
+        bool, typer.Option("--connect", help="Also restore remotes, lifecycle rules, notifications and access logging.")
+    ] = False,
+    fresh: Annotated[
+        bool,
+        typer.Option("--fresh", help="Ignore an unfinished restore, so objects deleted since then are restored too."),
+    ] = False,
+    drill: Annotated[
+        bool, typer.Option("--drill", help="Do not restore access keys, access rules or compliance frameworks.")
+    ] = False,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
 ) -> None:
-    """Bring objects back from a backup, and prove it by reading them back. What clients write meanwhile stays."""
+    """Restore objects from a backup and verify them. Objects that clients write during the restore are kept."""
     texts = {"repo": repo, "backup": backup, "at": at, "policy": policy, "versions": versions}
     texts |= {"bucket": bucket, "prefix": prefix, "to_bucket": to_bucket, "prefix_map": prefix_map}
     flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
@@ -61,17 +76,22 @@ def take_over(
     flags: ForceFirstJobFlags,
     repo: Annotated[str, typer.Argument(help="The repository that this cluster was restored from.")] = "origin",
     *,
-    discard: Annotated[bool, typer.Option("--discard", help="Remove what is paused, and take nothing over.")] = False,
+    discard: Annotated[
+        bool, typer.Option("--discard", help="Remove the paused configuration instead of taking over.")
+    ] = False,
 ) -> None:
-    """Take the place of a lost cluster: write to its repositories, and resume its backups, channels and sinks."""
+    """Take over from a lost cluster.
+
+    Writes to its repositories, and resumes its backups, alert channels and SIEM sinks.
+    """
     arguments = {"discard": "true"} if discard else {"repo": repo}
     run_job(client, sink, "backup.take_over", arguments, flags)
 
 
 def proof(
-    client: Client, sink: Output, job: Annotated[str, typer.Argument(help="The job of a restore, like j142.")]
+    client: Client, sink: Output, job: Annotated[str, typer.Argument(help="The restore job, such as j142.")]
 ) -> None:
-    """Show which instant a restore brought back, and its content proof."""
+    """Show the point in time that a restore recovered, and its content proof."""
     found = restore_document(client, job)
     facts = {name: found[name] for name in ("repo", "backup", "recovered")} | (found.get("proof") or {"proof": "none"})
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}

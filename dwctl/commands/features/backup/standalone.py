@@ -19,25 +19,32 @@ def open_(
     sink: Output,
     location: PlaceArgument,
     identity: IdentityOption,
-    objects: Annotated[bool, typer.Option("--objects", help="List the objects; with --json, one a line.")] = False,
-    extract: Annotated[Path | None, typer.Option(help="Write the objects as files into this empty directory.")] = None,
-    verify: Annotated[bool, typer.Option("--verify", help="Check the catalogue and every byte.")] = False,
-    backup: Annotated[str, typer.Option(help="Take the objects of this backup, such as b17.")] = "",
-    at: Annotated[str, typer.Option(help="Take the objects as of this time; default: latest.")] = "",
+    objects: Annotated[bool, typer.Option("--objects", help="List the objects; with --json, one per line.")] = False,
+    extract: Annotated[
+        Path | None, typer.Option(help="Extract the objects as files into this empty directory.")
+    ] = None,
+    verify: Annotated[bool, typer.Option("--verify", help="Verify the catalog and all data.")] = False,
+    backup: Annotated[str, typer.Option(help="Read objects from this backup, such as b17.")] = "",
+    at: Annotated[str, typer.Option(help="Read objects as of this time; default: latest.")] = "",
     bucket: Annotated[str, typer.Option(help="Only the objects of this bucket.")] = "",
-    prefix: Annotated[str, typer.Option(help="Only the keys of that bucket that begin so.")] = "",
+    prefix: Annotated[str, typer.Option(help="Only keys with this prefix; requires --bucket.")] = "",
     skip_disabled_keys: Annotated[
-        bool, typer.Option("--skip-disabled-keys", help="Extract no objects under disabled named keys.")
+        bool, typer.Option("--skip-disabled-keys", help="Skip objects that are encrypted with a disabled named key.")
     ] = False,
 ) -> None:
-    """Read a repository without a cluster. This lists its backups unless an option asks for something else."""
+    """Read a repository without a cluster. Lists its backups by default."""
     from dwctl.commands.features.backup import offline
 
     if objects + bool(extract) + verify > 1 or (backup and at) or (prefix and not bucket):
-        hint = "say one of --objects, --extract and --verify; --backup or --at; and --bucket with --prefix"
-        raise InvalidArgument("backup.arguments", "these options do not go together", hint=hint)
+        hint = (
+            "pass only one of --objects, --extract and --verify, and only one of --backup and --at; --prefix "
+            "requires --bucket"
+        )
+        raise InvalidArgument("backup.arguments", "invalid combination of options", hint=hint)
     if verify and (backup or at or bucket):
-        raise InvalidArgument("backup.arguments", "--verify reads the whole repository", hint="leave the others out")
+        raise InvalidArgument(
+            "backup.arguments", "--verify reads the whole repository", hint="omit --backup, --at and --bucket"
+        )
     opened, choice = offline.Opened(location, identity, sink), offline.Choice(backup, at, bucket, prefix)
     if extract:
         work = opened.extract(choice, extract, skip_disabled_keys=skip_disabled_keys)
@@ -53,9 +60,9 @@ def export(
     location: PlaceArgument,
     identity: IdentityOption,
     to: Annotated[Path, typer.Option(help="An empty directory for the volumes.")],
-    volume_size: Annotated[str, typer.Option(help="The most that one volume holds.")] = "1TB",
+    volume_size: Annotated[str, typer.Option(help="Maximum size of each volume.")] = "1TB",
 ) -> None:
-    """Copy a repository into encrypted volumes with inventories and labels. This needs no cluster."""
+    """Export a repository to encrypted volumes with inventories and labels. No cluster is needed."""
     from dwctl.commands.features.backup import offline
 
     offline.run(offline.Opened(location, identity, sink).export(to, parse_bytes(volume_size)))
@@ -63,11 +70,13 @@ def export(
 
 def import_(
     sink: Output,
-    volumes: Annotated[list[Path], typer.Argument(help="The directories of some volumes, in any order.")],
+    volumes: Annotated[list[Path], typer.Argument(help="Volume directories, in any order.")],
     identity: IdentityOption,
-    to: Annotated[str, typer.Option(help="Where the repository is put together. Without it nothing is copied.")] = "",
+    to: Annotated[
+        str, typer.Option(help="Where to rebuild the repository. If omitted, the volumes are only verified.")
+    ] = "",
 ) -> None:
-    """Verify volumes, and put a repository together from them. This needs no cluster."""
+    """Verify volumes and rebuild a repository from them. No cluster is needed."""
     from dwctl.commands.features.backup import offline
 
     offline.run(offline.import_volumes(volumes, identity, to, sink))

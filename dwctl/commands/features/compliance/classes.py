@@ -21,8 +21,10 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import classes_pb2
 
 app = typer.Typer()
-hold_app = typer.Typer(no_args_is_help=True, help="Legal holds on a class of data: place, release.")
-proposal_app = typer.Typer(no_args_is_help=True, help="Classes that the detectors propose: list, accept, dismiss.")
+hold_app = typer.Typer(no_args_is_help=True, help="Manage legal holds on a data class: place, release.")
+proposal_app = typer.Typer(
+    no_args_is_help=True, help="Manage classes proposed by the detectors: list, accept, dismiss."
+)
 app.add_typer(hold_app, name="hold")
 app.add_typer(proposal_app, name="proposal")
 
@@ -32,10 +34,12 @@ EnforceFlag = Annotated[
     bool, typer.Option("--enforce/--no-enforce", help="With phi or pci, also enable HIPAA or PCI-DSS for the bucket.")
 ]
 ClassArgument = Annotated[str, typer.Argument(metavar="CLASS", help=f"One of {CLASSES}.")]
-InBucket = Annotated[str, typer.Option(help="Only in this bucket. Default: in all, also those classified later.")]
-Reason = Annotated[str, typer.Option(help="Why. The audit trail keeps it.")]
+InBucket = Annotated[
+    str, typer.Option(help="Only in this bucket. Default: all buckets, including those classified later.")
+]
+Reason = Annotated[str, typer.Option(help="Reason to record in the audit log.")]
 ProposalArgument = Annotated[
-    str, typer.Argument(metavar="PROPOSAL", help="As `dwctl compliance proposal list` names it.")
+    str, typer.Argument(metavar="PROPOSAL", help="Proposal ID from `dwctl compliance proposal list`.")
 ]
 
 
@@ -44,17 +48,17 @@ def classify(
     client: Client,
     sink: Output,
     bucket: Annotated[str, typer.Argument(help="The bucket.")],
-    data_class: Annotated[str, typer.Argument(metavar="CLASS", help=f"One of {CLASSES}; none takes the label away.")],
-    prefix: Annotated[str, typer.Option(help="Only the keys that begin so.")] = "",
-    tag: Annotated[str, typer.Option(metavar="NAME=VALUE", help="Only the objects with this tag.")] = "",
+    data_class: Annotated[str, typer.Argument(metavar="CLASS", help=f"One of {CLASSES}; none removes the label.")],
+    prefix: Annotated[str, typer.Option(help="Only keys with this prefix.")] = "",
+    tag: Annotated[str, typer.Option(metavar="NAME=VALUE", help="Only objects with this tag.")] = "",
     lower: Annotated[
-        bool, typer.Option("--lower", help="Let objects lose a class. Admins only, with --reason.")
+        bool, typer.Option("--lower", help="Allow lowering the class of objects. Requires the admin role and --reason.")
     ] = False,
     reason: Reason = "",
     enforce: EnforceFlag = True,
     yes: YesFlag = False,
 ) -> None:
-    """Give a bucket, a prefix or a tag a class. Every access to phi and pci is audited."""
+    """Assign a data class to a bucket, prefix or tag. All access to phi and pci data is audited."""
     label = client.classes_pb.ClassLabel(data_class=data_class, prefix=prefix, tag=tag)
     request = client.classes_pb.ClassifyRequest(bucket=bucket, label=label, lower=lower, reason=reason)
     with _classifying(client, sink, request, enforce=enforce, yes=yes):
@@ -66,9 +70,9 @@ def classify(
 def classes(
     client: Client,
     sink: Output,
-    bucket: Annotated[str, typer.Argument(help="Default: all buckets that have a label.")] = "",
+    bucket: Annotated[str, typer.Argument(help="The bucket; default: all buckets that have a label.")] = "",
 ) -> None:
-    """List the labels of buckets, with the retention and the holds of each class."""
+    """List bucket labels, with the retention and legal holds of each class."""
     found = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
     rows = [row for one in found.buckets for row in _rows(one, one.bucket)]
     rows += [row for one in found.deleted_buckets for row in _rows(one, f"{one.bucket} (deleted)")]
@@ -83,18 +87,20 @@ def retain(
     client: Client,
     sink: Output,
     data_class: ClassArgument,
-    period: Annotated[str, typer.Argument(help="From each write on: like 6y, 90d or 12h; or none.")],
+    period: Annotated[str, typer.Argument(help="Retention period from each write, such as 6y, 90d or 12h; or none.")],
     bucket: InBucket = "",
-    shorten: Annotated[bool, typer.Option("--shorten", help="Allow less than before. Needs --reason.")] = False,
+    shorten: Annotated[
+        bool, typer.Option("--shorten", help="Allow a shorter period than before. Requires --reason.")
+    ] = False,
     reason: Reason = "",
     yes: YesFlag = False,
 ) -> None:
-    """Keep every version of a class for a time. New versions get a compliance lock, which nobody can lift."""
+    """Set the retention period for a data class. New versions get a compliance lock, which cannot be removed."""
     seconds = 0 if period == "none" else parse_duration(period)
     request = client.classes_pb.SetClassRetentionRequest(
         data_class=data_class, bucket=bucket, seconds=seconds, shorten=shorten, reason=reason
     )
-    warning = f"nobody can delete {data_class} data that is written from now on for {period}" if seconds else ""
+    warning = f"new {data_class} data cannot be deleted by anyone for {period}" if seconds else ""
     _agree(client, warning, yes=yes, retain=request)
     _show_changes(sink, client.change(client.classes.SetClassRetention, request))
 
@@ -103,13 +109,13 @@ def retain(
 def place(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="A name for the hold, such as that of the case.")],
+    name: Annotated[str, typer.Argument(help="A name for the legal hold, such as the case name.")],
     data_class: ClassArgument,
     reason: Reason,
     bucket: InBucket = "",
     yes: YesFlag = False,
 ) -> None:
-    """Keep every version of a class until the hold is released."""
+    """Place a legal hold on a data class. All its versions are kept until the hold is released."""
     request = client.classes_pb.PlaceLegalHoldRequest(name=name, data_class=data_class, bucket=bucket, reason=reason)
     _agree(client, yes=yes, hold=request)
     _show_changes(sink, client.change(client.classes.PlaceLegalHold, request))
@@ -119,12 +125,14 @@ def place(
 def release(
     client: Client,
     sink: Output,
-    name: Annotated[str, typer.Argument(help="The hold.")],
+    name: Annotated[str, typer.Argument(help="The name of the legal hold.")],
     reason: Reason,
     yes: YesFlag = False,
 ) -> None:
-    """Release a hold in all buckets. Lifecycle rules may then delete what it kept."""
-    confirm(f"what {name} keeps can be deleted again, also by lifecycle rules. Release it?", yes=yes)
+    """Release a legal hold in all buckets. Lifecycle rules can then delete the data that it protected."""
+    confirm(
+        f"Release legal hold {name}? The data it protects can then be deleted, including by lifecycle rules.", yes=yes
+    )
     request = client.classes_pb.ReleaseLegalHoldRequest(name=name, reason=reason)
     _show_changes(sink, client.change(client.classes.ReleaseLegalHold, request))
 
@@ -133,9 +141,9 @@ def release(
 def list_proposals(
     client: Client,
     sink: Output,
-    dismissed: Annotated[bool, typer.Option("--dismissed", help="Also those that were dismissed.")] = False,
+    dismissed: Annotated[bool, typer.Option("--dismissed", help="Include dismissed proposals.")] = False,
 ) -> None:
-    """List what the detectors propose. The setting classes.detect_percent turns them on."""
+    """List the classes proposed by the detectors. Enable the detectors with the setting classes.detect_percent."""
     request = client.classes_pb.ListClassProposalsRequest(dismissed=dismissed)
     found = client.ask(client.classes.ListClassProposals, request)
     columns = (
@@ -166,12 +174,12 @@ def list_proposals(
 def accept(
     client: Client, sink: Output, name: ProposalArgument, enforce: EnforceFlag = True, yes: YesFlag = False
 ) -> None:
-    """Give the proposed class to the proposed prefix."""
+    """Accept a proposal and assign its class to its prefix."""
     pb = client.classes_pb
     known = client.ask(client.classes.ListClassProposals, pb.ListClassProposalsRequest(dismissed=True)).proposals
     if (found := next((one for one in known if one.name == name), None)) is None:
         hint = "see `dwctl compliance proposal list`"
-        raise NotFound("classification.no_such_proposal", f"there is no proposal {name!r}", hint=hint)
+        raise NotFound("classification.no_such_proposal", f"proposal {name!r} not found", hint=hint)
     label = pb.ClassLabel(data_class=found.data_class, prefix=found.prefix)
     with _classifying(client, sink, pb.ClassifyRequest(bucket=found.bucket, label=label), enforce=enforce, yes=yes):
         changes = client.change(
@@ -182,7 +190,7 @@ def accept(
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal dismiss p5f0c81d2e4")
 def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
-    """Decide against a proposal. It is not made again."""
+    """Dismiss a proposal. It will not be proposed again."""
     client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
     sink.value({"name": name, "dismissed": True}, f"dismissed {name}")
 
@@ -202,23 +210,27 @@ def _classifying(
     agree_to(plan, sink, yes=yes)
     yield
     if not plan.enabled:
-        sink.note(f"the class is given; enabling {plan.title}")
+        sink.note(f"class assigned; enabling {plan.title}")
         client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
-        sink.note(f"{plan.title} is enabled; `dwctl compliance status` shows how its checks stand")
+        sink.note(f"{plan.title} is enabled; run `dwctl compliance status` to see its checks")
 
 
 def _agree(client: Client, warning: str = "", *, yes: bool, **change: Any) -> None:
     """Asks before what cannot be taken back."""
     plan = client.ask(client.classes.PlanClassChange, client.classes_pb.PlanClassChangeRequest(**change))
-    locking = f"{first_few(plan.gain_lock)} will keep versions and have object lock for good" if plan.gain_lock else ""
+    locking = (
+        f"versioning and object lock will be enabled permanently on {first_few(plan.gain_lock)}"
+        if plan.gain_lock
+        else ""
+    )
     if warning or locking:
-        confirm(f"{'; '.join(filter(None, (warning, locking)))}. Go on?", yes=yes)
+        confirm(f"{'; '.join(filter(None, (warning, locking)))}. Continue?", yes=yes)
 
 
 def _show_changes(sink: Output, changes: classes_pb2.ClassChanges) -> None:
     _show(sink, [row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes))
     if changes.gain_lock:
-        sink.note(f"versioning and object lock are now on in {first_few(changes.gain_lock)}")
+        sink.note(f"versioning and object lock are now enabled on {first_few(changes.gain_lock)}")
     for warning in changes.warnings:
         sink.note(f"warning: {warning}")
 

@@ -25,32 +25,40 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 REPORT_SECONDS = 180.0
-BucketOption = Annotated[str, typer.Option(help="One bucket, in place of wherever the framework is enabled.")]
+BucketOption = Annotated[str, typer.Option(help="Assess this bucket, instead of everywhere the framework is enabled.")]
 FromOption = Annotated[
-    str, typer.Option("--from", help="Like 2026-01-01, 2026-01-01T22:00Z or 30d; default: 90 days before the end.")
+    str,
+    typer.Option(
+        "--from", help="Start time, such as 2026-01-01, 2026-01-01T22:00Z or 30d; default: 90 days before the end."
+    ),
 ]
-ToOption = Annotated[str, typer.Option("--to", help="Written as --from is, and a day counts whole; default: now.")]
+ToOption = Annotated[
+    str,
+    typer.Option("--to", help="End time, in the same format as --from. A date includes the whole day. Default: now."),
+]
 
 
 @app.command(epilog="Example: dwctl compliance controls hipaa --checked; dwctl compliance controls iso27001 A.8.13")
 def controls(
     sink: Output,
     framework: Annotated[
-        Framework | None, typer.Argument(help="Without one, the controls of each are counted.")
+        Framework | None, typer.Argument(help="The framework. If omitted, shows control counts for each framework.")
     ] = None,
-    paragraph: Annotated[str, typer.Argument(help="Show this control in full; either numbering will do.")] = "",
+    paragraph: Annotated[
+        str, typer.Argument(help="Show this control in detail. Both numbering schemes are accepted.")
+    ] = "",
     bucket: BucketOption = "",
-    checked: Annotated[bool, typer.Option("--checked", help="Only the controls that dwd has a check for.")] = False,
+    checked: Annotated[bool, typer.Option("--checked", help="Only controls that dwd can check.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """List the controls of a framework with their states, or show one with its checks and evidence."""
+    """List a framework's controls, or show one with its checks and evidence."""
     with admin(context) as client:
         request = client.attestation_pb.ListControlsRequest(framework=framework, bucket=bucket)
         found = client.ask(client.attestation.ListControls, request)
     if framework is None:
         sink.table(_counts_table(found), as_document(found))
-        sink.note("yours: what software cannot attest, such as policies, training and premises")
-        sink.note("`dwctl compliance controls hipaa` lists the controls of one framework")
+        sink.note("yours: controls that software cannot attest, such as policies, training and premises")
+        sink.note("to list the controls of one framework, run `dwctl compliance controls hipaa`")
         return
     whole = found.frameworks[0]
     for number, one in reversed(list(enumerate(whole.controls))):
@@ -63,7 +71,7 @@ def controls(
         sink.value(as_document(found), "\n\n".join("\n".join(_explanation_lines(one, whole)) for one in whole.controls))
     else:
         sink.table(_controls_table(whole), as_document(found))
-        sink.note(f"the scope is {whole.scope}; a state covers only dwd's part of a control")
+        sink.note(f"the scope is {whole.scope}; each state covers only dwd's part of the control")
 
 
 @app.command(epilog="Example: dwctl compliance report soc2 --from 2026-01-01 --to 2026-06-30 --pdf soc2.pdf")
@@ -73,18 +81,19 @@ def report(
     since: FromOption = "",
     until: ToOption = "",
     bucket: BucketOption = "",
-    pdf: Annotated[Path | None, typer.Option(help="Write it as a signed PDF to this file.")] = None,
+    pdf: Annotated[Path | None, typer.Option(help="Write the report to this file as a signed PDF.")] = None,
     out: Annotated[
-        list[Path] | None, typer.Option("--out", help="Write it to a signed .pdf, .html or .json file; repeatable.")
+        list[Path] | None,
+        typer.Option("--out", help="Write the report to a signed .pdf, .html or .json file; repeatable."),
     ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Report how every control fared over a period. It is input for an assessor, and no attestation."""
+    """Report the status of every control over a period. The report is input for an assessor, not an attestation."""
     times = period(since, until)
     files = {path: path.suffix.lower().removeprefix(".") for path in out or ()} | ({pdf: "pdf"} if pdf else {})
     if not FORMS.keys() >= set(files.values()):
         hint = "rename the file"
-        raise InvalidArgument("compliance.format", "the name of a report ends in .pdf, .html or .json", hint=hint)
+        raise InvalidArgument("compliance.format", "the report file name must end in .pdf, .html or .json", hint=hint)
     with admin(context) as client:
         request = client.attestation_pb.GetComplianceReportRequest(
             framework=framework, bucket=bucket, formats=files.values(), **times
@@ -150,7 +159,9 @@ def _explanation_lines(one: pb.ControlAssessment, whole: pb.Assessment) -> Itera
         yield f"{whole.other_numbering}: {', '.join(control.also)}"
     yield f"applies when: {control.applies}"
     yield f"state: {_status(one.status) if control.checks else _state(one)}"
-    yield from (f"{name}: {text}" for name, text in (("yours", control.yours), ("dwd offers", control.offered)) if text)
+    yield from (
+        f"{name}: {text}" for name, text in (("yours", control.yours), ("dwd provides", control.offered)) if text
+    )
     for check in (check for check in whole.checks if check.check in control.checks):
         yield f"check {check.check}: {_status(check.status)}"
         yield f"  {check.promise}"
@@ -179,7 +190,7 @@ def _heading(found: pb.ComplianceReport) -> Iterator[str]:
     if found.gaps:
         length = time_left(sum(gap.to_unix_ms - gap.from_unix_ms for gap in found.gaps) / 1000)
         gaps = counted(len(found.gaps) + found.gaps_omitted, "gap")
-        yield f"the record has {gaps} of {'more than ' * bool(found.gaps_omitted)}{length} in all"
+        yield f"the history has {gaps} totaling {'more than ' * bool(found.gaps_omitted)}{length}"
     yield found.notice
 
 

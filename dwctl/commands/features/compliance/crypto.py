@@ -19,7 +19,7 @@ app = typer.Typer()
 
 @app.command(epilog="Example: dwctl compliance crypto")
 def crypto(client: Client, sink: Output) -> None:
-    """Show the allowed algorithms, the ages of keys, and which library runs in a FIPS provider."""
+    """Show allowed algorithms, key ages, and which libraries use a FIPS provider."""
     found = client.ask(client.classes.GetCrypto, client.classes_pb.GetCryptoRequest())
     libraries = table(
         "libraries",
@@ -43,19 +43,19 @@ def crypto(client: Client, sink: Output) -> None:
         ],
     )
     sink.page(_sentences(found), (libraries, algorithms, ages), as_document(found))
-    sink.note("the days of a key are its age; those of a certificate are how long it is valid")
+    sink.note("days is the age of a key, or the validity period of a certificate")
 
 
 def _sentences(found: classes_pb2.CryptoStanding) -> Iterator[str]:
-    yield f"FIPS mode is {'on' if found.fips_mode else 'off'} at node {found.node}."
+    yield f"FIPS mode is {'on' if found.fips_mode else 'off'} on node {found.node}."
     if found.fips_provider:
         yield f"Python's OpenSSL has this provider: {found.fips_provider}."
-        yield "Whether that build has a certificate under FIPS 140-3 or 140-2, only its vendor and NIST's CMVP can say."
+        yield "Check with its vendor or NIST's CMVP whether that build is certified under FIPS 140-3 or 140-2."
     else:
         yield "Python's OpenSSL has no FIPS provider."
-    yield "dwd has no certificate under FIPS 140-3 or 140-2."
+    yield "dwd is not certified under FIPS 140-3 or 140-2."
     if found.failed_answers:
-        yield f"These algorithms FAIL their self-test: {', '.join(found.failed_answers)}."
+        yield f"These algorithms FAILED their self-test: {', '.join(found.failed_answers)}."
     yield f"TLS is {found.tls_version_min} or later, with forward secrecy and authenticated encryption only."
 
 

@@ -15,7 +15,7 @@ from dwctl.tables import Column, table
 from dwd.base.units import counted, format_bytes, format_time
 
 app = typer.Typer()
-certificate_app = typer.Typer(no_args_is_help=True, help="Certificates of disposal: list, show.")
+certificate_app = typer.Typer(no_args_is_help=True, help="View certificates of disposal: list, show.")
 app.add_typer(certificate_app, name="certificate")
 
 
@@ -25,11 +25,16 @@ def dispose(
     sink: Output,
     flags: JobFlags,
     bucket: Annotated[str, typer.Argument(help="The bucket.")],
-    reason: Annotated[str, typer.Option(help="Why. The certificate and the audit trail keep it.")],
-    data_class: Annotated[str, typer.Option("--class", help="Only objects whose strictest class this is.")] = "",
-    prefix: Annotated[str, typer.Option(help="Only the keys that begin so.")] = "",
+    reason: Annotated[str, typer.Option(help="Reason to record in the certificate and the audit log.")],
+    data_class: Annotated[
+        str, typer.Option("--class", help="Only objects that have this as their strictest class.")
+    ] = "",
+    prefix: Annotated[str, typer.Option(help="Only keys with this prefix.")] = "",
 ) -> None:
-    """Delete data for good, prove that it is gone, and get a signed certificate. What must be kept stays."""
+    """Permanently delete data, verify the deletion and issue a signed certificate.
+
+    Data that must be retained is not deleted.
+    """
     given = {"bucket": bucket, "class": data_class, "prefix": prefix, "reason": reason}
     arguments = {name: value for name, value in given.items() if value}
     run_job(client, sink, "class.dispose", arguments, flags, destroys=bucket)
@@ -37,7 +42,7 @@ def dispose(
 
 @certificate_app.command("list", epilog="Example: dwctl compliance certificate list")
 def list_certificates(client: Client, sink: Output) -> None:
-    """List the certificates of disposal, the newest first."""
+    """List certificates of disposal, newest first."""
     found = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
     columns = ("job", "issued", "bucket", Column(name="prefix", rank=1), "class", "versions", "complete")
     rows = [
@@ -59,10 +64,12 @@ def list_certificates(client: Client, sink: Output) -> None:
 def show(
     sink: Output,
     job: Annotated[str, typer.Argument(help="The job that disposed of the data.")],
-    out: Annotated[Path | None, typer.Option(help="Write the signed file, for `dwctl compliance verify`.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Write the signed certificate to this file, for `dwctl compliance verify`.")
+    ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Show what a disposal has proven, and what remains of the data."""
+    """Show what a disposal verified, and what remains of the data."""
     with admin(context) as client:
         found = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
     if out is not None:
@@ -72,12 +79,14 @@ def show(
     lines = [
         f"{found.job}: {found.data_class or 'all'} data in bucket {found.bucket}{under}",
         f"{counted(found.versions, 'version')} ({format_bytes(found.bytes)}), {format_time(found.issued_unix_ms)}",
-        f"asked for by {found.requested_by}: {found.reason}",
-        "this region can read none of it any more" if found.complete else "NOT COMPLETE: see what remains",
+        f"requested by {found.requested_by}: {found.reason}",
+        "none of this data is readable in this region any longer"
+        if found.complete
+        else "NOT COMPLETE: see the remaining data below",
         "",
-        "proven:",
+        "verified:",
         *(f"  {one}" for one in found.proven),
-        "remains:",
+        "remaining:",
         *(f"  {one}" for one in found.remains),
     ]
     sink.value(as_document(found), "\n".join(lines))

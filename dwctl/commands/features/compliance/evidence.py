@@ -36,7 +36,7 @@ def evidence(
     ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Write a signed package of the audit trail, the reports and all other evidence of a period."""
+    """Export a signed evidence package for a period. It contains the audit log, the reports and all other evidence."""
     times, size = period(since, until), 0
     with admin(context) as client, blaming(file), replacing(file, mode=0o600) as stream, sink.progress() as progress:
         request = client.attestation_pb.ExportEvidenceRequest(frameworks=framework, **times)
@@ -46,7 +46,8 @@ def evidence(
             progress.update(task, completed=size)
     sink.value({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
     sink.note(
-        f"`dwctl compliance verify {shell_word(file)} --key KEY` verifies it; hand over `dwctl audit key` another way"
+        f"verify it with `dwctl compliance verify {shell_word(file)} --key KEY`; send the key from `dwctl "
+        "audit key` separately"
     )
 
 
@@ -54,7 +55,10 @@ def evidence(
 def verify(
     sink: Output,
     file: Annotated[Path, typer.Argument(help="An evidence package, or a signed report in any format.")],
-    key: Annotated[str, typer.Option(help="What `dwctl audit key` shows, or a file of it. Never take it from FILE.")],
+    key: Annotated[
+        str,
+        typer.Option(help="The key from `dwctl audit key`, or a file that contains it. Never take the key from FILE."),
+    ],
 ) -> None:
     """Verify an evidence package or a report against a public key. No cluster is needed."""
     public = pinned_key(key)
@@ -62,7 +66,7 @@ def verify(
         is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
         stream.seek(0)
         document, lines = _package(stream, public) if is_package else _report(stream, public)
-    sink.value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
+    sink.value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by the specified key", *lines]))
 
 
 def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
@@ -76,14 +80,16 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
         try:
             details.extend(verifier.verify(chunks, key).lines())
         except verifier.Broken as broken:
-            raise Corrupt("evidence.trail", f"the audit trail is broken: {broken}", hint="do not rely on it") from None
+            raise Corrupt(
+                "evidence.trail", f"the audit log is corrupt: {broken}", hint="do not rely on this package"
+            ) from None
 
     manifest = evidence_packages.verify(stream, partial(is_signed, key), trail)
     origin, times, count = manifest["origin"], manifest["period"], len(manifest["members"])
     lines = [
         f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
-        f"made at {when(origin['made_unix_ms'])} for {origin['by']}",
-        *(f"trail: {line}" for line in details),
+        f"created at {when(origin['made_unix_ms'])} for {origin['by']}",
+        *(f"audit log: {line}" for line in details),
     ]
     return {"origin": origin, "period": times, "members": count}, lines
 
@@ -93,6 +99,6 @@ def _report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
 
     content = stream.read(REPORT_BYTES_MAX)
     if stream.read(1) or not is_signed(key, *signature_of(content)):
-        hint = "do not rely on it; check the key, and ask for the report again"
-        raise Corrupt("evidence.signature", "the report was altered, or another key signed it", hint=hint)
+        hint = "do not rely on this report; check the key, and request the report again"
+        raise Corrupt("evidence.signature", "the report was altered or signed with a different key", hint=hint)
     return {}, []

@@ -24,9 +24,11 @@ _BADNESS = {state.value: rank for rank, state in enumerate(State)}
 FrameworkArgument = Annotated[Framework, typer.Argument(help="The framework.")]
 AnyFramework = Annotated[Framework | None, typer.Argument(help="Only this framework.")]
 ScopeOption = Annotated[str, typer.Option("--bucket", help="Only for this bucket; default: the whole cluster.")]
-AnyBucket = Annotated[str, typer.Option("--bucket", help="Only what holds for this bucket.")]
-ProofsFlag = Annotated[bool, typer.Option("--proofs", help="Also say what each self-test tried and was refused.")]
-ReasonOption = Annotated[str, typer.Option(help="Why; the history of the settings keeps it.")]
+AnyBucket = Annotated[str, typer.Option("--bucket", help="Only checks that apply to this bucket.")]
+ProofsFlag = Annotated[
+    bool, typer.Option("--proofs", help="Also show what each self-test attempted and how it was denied.")
+]
+ReasonOption = Annotated[str, typer.Option(help="Reason to record in the settings history.")]
 
 
 @app.command(epilog="Example: dwctl compliance enable hipaa --bucket phi")
@@ -36,10 +38,15 @@ def enable(
     framework: FrameworkArgument,
     bucket: ScopeOption = "",
     reason: ReasonOption = "",
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what would be refused, and change nothing.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be denied, without changing anything.")
+    ] = False,
     yes: YesFlag = False,
 ) -> None:
-    """Refuse what a framework forbids. Says first what that is and what is missing, and tests it afterwards."""
+    """Enforce a compliance framework.
+
+    First shows what will be denied and what is missing, and afterwards runs the self-tests.
+    """
     request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
     plan = client.ask(client.compliance.PlanFramework, request)
     if dry_run:
@@ -59,7 +66,7 @@ def disable(
     yes: YesFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Stop enforcing a framework. Its history stays, and reports show the time as not assessed."""
+    """Stop enforcing a framework. Its history is kept, and reports show the disabled period as not assessed."""
     with admin(context) as client:
         confirm(f"Stop enforcing {framework.label} for {bucket or 'the cluster'}?", yes=yes)
         request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
@@ -85,20 +92,24 @@ def run_tests(
     proofs: ProofsFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Run the self-tests now: each tries what a check forbids. Exits with 1 if a check is violated."""
+    """Run the self-tests now. Each test attempts something that a check forbids. Exits 1 if a check is violated."""
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         found = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
     _show(sink, found, proofs=proofs)
     if violated := sum(one.state == State.VIOLATED for one in found.checks):
-        raise DwError("compliance.violated", f"violated: {counted(violated, 'check')}", hint="mend it, and test again")
+        raise DwError(
+            "compliance.violated",
+            f"{counted(violated, 'check')} violated",
+            hint="fix the violations, then rerun the test",
+        )
 
 
 @app.command("sign-in", epilog="Example: dwctl compliance sign-in")
 def sign_in(client: Client, sink: Output) -> None:
-    """Begin a new session, after yours has ended for being idle."""
+    """Start a new session after an idle timeout."""
     done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
-    text = f"{done.who} is signed in; the session ends after {format_period(done.idle_seconds)} without use"
+    text = f"{done.who} is signed in; the session expires after {format_period(done.idle_seconds)} of inactivity"
     sink.value(as_document(done), text)
 
 
@@ -110,9 +121,9 @@ def agree_to(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
 
 
 def _plan_lines(plan: pb.FrameworkPlan) -> Iterator[str]:
-    yield f"{plan.title}{' (enabled already)' if plan.enabled else ''}:"
+    yield f"{plan.title}{' (already enabled)' if plan.enabled else ''}:"
     yield from (f"  {one.check}: {one.promise}" for one in plan.refuses)
-    for heading, lines in (("It also sets:", plan.sets), ("Missing now:", plan.missing)):
+    for heading, lines in (("Also sets:", plan.sets), ("Currently missing:", plan.missing)):
         if lines:
             yield from (heading, *(f"  {line}" for line in lines))
 
@@ -131,7 +142,7 @@ def _show(sink: Output, found: pb.ComplianceStatus, *first: str, proofs: bool = 
             sink.note(f"{name} was tested at {when(one.tested_unix_ms)}: {one.proof}")
     counts = Counter(one.state for one in checks)
     summary = ", ".join(f"{count} {state}" for state, count in counts.items())
-    sink.note(": ".join((*first, summary or "nothing is enabled; see `dwctl compliance enable --help`")))
+    sink.note(": ".join((*first, summary or "no framework is enabled; see `dwctl compliance enable --help`")))
 
 
 def _table(checks: list[pb.CheckStanding]) -> Table:

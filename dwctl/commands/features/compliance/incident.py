@@ -16,27 +16,25 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import incidents_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
-IncidentArgument = Annotated[str, typer.Argument(help="The incident's id, like i7.")]
-AlertOption = Annotated[
-    list[str] | None, typer.Option("--alert", help="An alert that belongs to it, by id or rule; repeatable.")
-]
+IncidentArgument = Annotated[str, typer.Argument(help="Incident ID, such as i7.")]
+AlertOption = Annotated[list[str] | None, typer.Option("--alert", help="Link an alert by ID or rule name; repeatable.")]
 SeverityOption = Annotated[str, typer.Option(help="low, medium, high or critical.")]
-OwnerOption = Annotated[str, typer.Option(help="Who attends to it.")]
-NoteOption = Annotated[str, typer.Option(help="A line for the time line. It can never be changed.")]
+OwnerOption = Annotated[str, typer.Option(help="The person responsible for the incident.")]
+NoteOption = Annotated[str, typer.Option(help="Add a note to the timeline. Notes cannot be edited.")]
 
 
 @app.command("open", epilog='Example: dwctl incident open --alert a12; dwctl incident open "A key has leaked"')
 def open_(
     client: Client,
     sink: Output,
-    title: Annotated[str, typer.Argument(help="Default: that of the first alert.")] = "",
+    title: Annotated[str, typer.Argument(help="The title; default: taken from the first alert.")] = "",
     alerts: AlertOption = None,
     severity: SeverityOption = "",
     owner: OwnerOption = "",
     note: NoteOption = "",
-    began: Annotated[str, typer.Option(help="When it began, like 2h or 2026-03-01T22:00Z.")] = "",
+    began: Annotated[str, typer.Option(help="When the incident started, such as 2h or 2026-03-01T22:00Z.")] = "",
 ) -> None:
-    """Open an incident. Alerts give it a title, a severity and a beginning."""
+    """Open an incident. The title, severity and start time default to those of the linked alerts."""
     began_ms = parse_time(began, now_unix_ms()) if began else 0
     request = client.incidents_pb.OpenIncidentRequest(
         title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms
@@ -56,7 +54,7 @@ def update(
     owner: OwnerOption = "",
     alerts: AlertOption = None,
 ) -> None:
-    """Add a note to an open incident, or change it."""
+    """Update an open incident or add a note to it."""
     request = client.incidents_pb.UpdateIncidentRequest(
         id=incident, note=note, status=status, severity=severity, owner=owner, alerts=alerts
     )
@@ -69,10 +67,10 @@ def close(
     client: Client,
     sink: Output,
     incident: IncidentArgument,
-    cause: Annotated[str, typer.Option(help="Why it happened.")],
+    cause: Annotated[str, typer.Option(help="The root cause.")],
     note: NoteOption = "",
 ) -> None:
-    """Close an incident with its cause. It cannot be changed afterwards."""
+    """Close an incident and record its cause. A closed incident cannot be changed."""
     request = client.incidents_pb.CloseIncidentRequest(id=incident, cause=cause, note=note)
     made = client.change(client.incidents.CloseIncident, request)
     sink.value(as_document(made), _line(made))
@@ -82,9 +80,9 @@ def close(
 def list_(
     client: Client,
     sink: Output,
-    everything: Annotated[bool, typer.Option("--all", help="List the closed ones too.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Include closed incidents.")] = False,
 ) -> None:
-    """List the incidents that are not closed, newest first."""
+    """List incidents that are not closed, newest first."""
     found = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
     columns = ("incident", "status", "severity", Column(name="began", rank=1), Column(name="owner", rank=2), "title")
     rows = (
@@ -92,21 +90,21 @@ def list_(
     )
     sink.table(table("incidents", columns, rows), as_document(found))
     if found.more:
-        sink.note("there are older ones: `dwctl incident show i1`")
+        sink.note("older incidents are not listed; view one by ID, as in `dwctl incident show i1`")
 
 
 @app.command(epilog="Example: dwctl incident show i7")
 def show(client: Client, sink: Output, incident: IncidentArgument) -> None:
-    """Show an incident with its time line of notes and events."""
+    """Show an incident with its timeline of notes and events."""
     found = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
     one = found.incident
     facts = {"began": when(one.began_unix_ms), "owner": one.owner, "about": ", ".join(found.about), "cause": one.cause}
     lines = [_line(one), *(f"{name}: {value}" for name, value in facts.items() if value)]
     rows = ((when(line.unix_ms), line.event or "note", line.by or "-", line.text) for line in found.timeline)
     columns = ("time", "source", Column(name="by", rank=1), "what")
-    sink.page(lines, [table("time line", columns, rows)], as_document(found))
+    sink.page(lines, [table("timeline", columns, rows)], as_document(found))
     if found.more_events:
-        sink.note("the time line has no room for all events: see `dwctl events`")
+        sink.note("the timeline is truncated; see `dwctl events` for all events")
 
 
 def _line(one: pb.IncidentInfo) -> str:

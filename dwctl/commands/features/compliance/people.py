@@ -15,35 +15,35 @@ from dwd.base.quantities import parse_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import compliance_pb2 as pb
 
-keys = typer.Typer(no_args_is_help=True, help="Which person holds which key or token: assign, list.")
-grants = typer.Typer(no_args_is_help=True, help="Access by role and purpose under HIPAA: add, list, revoke.")
-glass = typer.Typer(no_args_is_help=True, help="Emergency access for up to 4 hours: open, close, review, list.")
+keys = typer.Typer(no_args_is_help=True, help="Assign access keys and tokens to people: assign, list.")
+grants = typer.Typer(no_args_is_help=True, help="Manage HIPAA access grants by role and purpose: add, list, revoke.")
+glass = typer.Typer(no_args_is_help=True, help="Manage emergency access of up to 4 hours: open, close, review, list.")
 
 SECONDS_MAX = (1 << 32) - 1
 PURPOSES = "treatment, payment, operations, research, public-health, legal or patient"
 BucketOption = Annotated[str, typer.Option(help="The bucket.")]
-AnyBucket = Annotated[str, typer.Option("--bucket", help="Only those of this bucket.")]
-PrefixOption = Annotated[str, typer.Option(help="Only the keys that begin so.")]
-IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Its id, as `list` shows it.")]
+AnyBucket = Annotated[str, typer.Option("--bucket", help="Only entries for this bucket.")]
+PrefixOption = Annotated[str, typer.Option(help="Only keys with this prefix.")]
+IdArgument = Annotated[str, typer.Argument(metavar="ID", help="The ID shown by `list`.")]
 
 
 @keys.command(epilog="Example: dwctl compliance key assign DW7Q3EXAMPLE jane --purpose treatment")
 def assign(
     client: Client,
     sink: Output,
-    key: Annotated[str, typer.Argument(help="The id of an access key or a token.")],
-    person: Annotated[str, typer.Argument(help="The one person who knows its secret.")],
-    purpose: Annotated[str, typer.Option(help=f"Of its requests, unless they state one: {PURPOSES}.")] = "",
+    key: Annotated[str, typer.Argument(help="ID of an access key or token.")],
+    person: Annotated[str, typer.Argument(help="The only person who knows the secret.")],
+    purpose: Annotated[str, typer.Option(help=f"Purpose of requests that do not specify one: {PURPOSES}.")] = "",
 ) -> None:
-    """Say whose a key is. One that is nobody's counts as shared, and none passes to another person."""
+    """Assign an access key or token to a person. Unassigned keys count as shared. Keys cannot be reassigned."""
     request = client.compliance_pb.AssignKeyRequest(id=key, person=person, purpose=purpose)
     done = client.change(client.compliance.AssignKey, request)
-    sink.value(as_document(done), f"{done.id} is the key of {done.person}")
+    sink.value(as_document(done), f"assigned {done.id} to {done.person}")
 
 
 @keys.command("list", epilog="Example: dwctl compliance key list")
 def list_keys(client: Client, sink: Output) -> None:
-    """List the keys and tokens that are assigned to a person."""
+    """List the keys and tokens that are assigned to people."""
     found = client.ask(client.compliance.ListKeyHolders, client.compliance_pb.ListKeyHoldersRequest())
     columns = ("key", "person", "purpose", Column(name="assigned", rank=1), Column(name="by", rank=2))
     rows = ((one.id, one.person, one.purpose or "-", when(one.assigned_unix_ms), one.assigned_by) for one in found.keys)
@@ -54,15 +54,17 @@ def list_keys(client: Client, sink: Output) -> None:
 def add(
     client: Client,
     sink: Output,
-    person: Annotated[str, typer.Argument(help="The holder of a key, or the name of an operator.")],
+    person: Annotated[str, typer.Argument(help="A person with an assigned key, or an operator name.")],
     *,
     bucket: BucketOption,
     purpose: Annotated[str, typer.Option(help=f"One of {PURPOSES}.")],
-    role: Annotated[str, typer.Option(help="reader, writer, editor (both), or custodian (also deletes).")] = "reader",
+    role: Annotated[
+        str, typer.Option(help="reader, writer, editor (read and write), or custodian (can also delete).")
+    ] = "reader",
     prefix: PrefixOption = "",
-    lasting: Annotated[str, typer.Option("--for", help="How long, like 90d; default: until it is revoked.")] = "",
+    lasting: Annotated[str, typer.Option("--for", help="Duration, such as 90d; default: until revoked.")] = "",
 ) -> None:
-    """Let a person use objects for a purpose. The bucket's owner or policy must let their key in too."""
+    """Grant a person access to objects for a purpose. The bucket's owner or policy must also allow their key."""
     seconds = _seconds(lasting) if lasting else 0
     request = client.compliance_pb.GrantRequest(
         bucket=bucket, person=person, role=role, purpose=purpose, prefix=prefix, seconds=seconds
@@ -73,7 +75,7 @@ def add(
 
 @grants.command("list", epilog="Example: dwctl compliance grant list --bucket phi")
 def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
-    """List the grants."""
+    """List access grants."""
     found = client.ask(client.compliance.ListGrants, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("grant", "person", "objects", "role", "purpose", Column(name="until", rank=1), Column(name="by", rank=2))
     rows = (
@@ -85,9 +87,9 @@ def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
 
 @grants.command(epilog="Example: dwctl compliance grant revoke 3f9a1c07b2")
 def revoke(client: Client, sink: Output, grant: IdArgument) -> None:
-    """End a grant, on every node within seconds."""
+    """Revoke a grant. This takes effect on every node within seconds."""
     done = client.change(client.compliance.RevokeGrant, client.compliance_pb.GrantId(id=grant))
-    sink.value(as_document(done), f"grant {done.id} of {done.person} is revoked")
+    sink.value(as_document(done), f"revoked grant {done.id} of {done.person}")
 
 
 @glass.command("open", epilog='Example: dwctl compliance break-glass open --bucket phi --reason "patient in surgery"')
@@ -96,27 +98,27 @@ def open_(
     sink: Output,
     *,
     bucket: BucketOption,
-    reason: Annotated[str, typer.Option(help="Why, in a sentence; the reviewer reads it.")],
-    person: Annotated[str, typer.Option(help="Who needs it; default: you.")] = "",
+    reason: Annotated[str, typer.Option(help="Why access is needed, in one sentence for the reviewer.")],
+    person: Annotated[str, typer.Option(help="The person who needs access; default: you.")] = "",
     role: Annotated[str, typer.Option(help="reader, writer or editor.")] = "reader",
     prefix: PrefixOption = "",
-    lasting: Annotated[str, typer.Option("--for", help="How long; 4h at most.")] = "1h",
+    lasting: Annotated[str, typer.Option("--for", help="Duration, at most 4h.")] = "1h",
 ) -> None:
-    """Give access without a grant. It raises an alert until somebody else has reviewed it."""
+    """Open emergency access without a grant. An alert fires until another person reviews the access."""
     seconds = _seconds(lasting)
     request = client.compliance_pb.GrantRequest(
         bucket=bucket, person=person, role=role, prefix=prefix, seconds=seconds, reason=reason
     )
     done = client.change(client.compliance.OpenBreakGlass, request)
-    review = f"somebody else must review it: dwctl compliance break-glass review {done.id}"
+    review = f"another person must review this access: dwctl compliance break-glass review {done.id}"
     sink.value(as_document(done), f"break-glass {done.id}: {_description(done)}\n{review}")
 
 
 @glass.command(epilog="Example: dwctl compliance break-glass close 3f9a1c07b2")
 def close(client: Client, sink: Output, use: IdArgument) -> None:
-    """End emergency access before its time."""
+    """Close emergency access before it expires."""
     done = client.change(client.compliance.CloseBreakGlass, client.compliance_pb.GrantId(id=use))
-    sink.value(as_document(done), f"break-glass {done.id} has ended; it is {done.state}")
+    sink.value(as_document(done), f"break-glass {done.id} is closed; its state is {done.state}")
 
 
 @glass.command(epilog='Example: dwctl compliance break-glass review 3f9a1c07b2 --justified --note "ward confirmed"')
@@ -125,10 +127,10 @@ def review(
     sink: Output,
     use: IdArgument,
     *,
-    justified: Annotated[bool, typer.Option("--justified/--unjustified", help="Your verdict.")],
-    note: Annotated[str, typer.Option(help="What you found.")] = "",
+    justified: Annotated[bool, typer.Option("--justified/--unjustified", help="Whether the access was justified.")],
+    note: Annotated[str, typer.Option(help="Your findings.")] = "",
 ) -> None:
-    """Judge another person's emergency access, and end it. The audit trail shows what was done with it."""
+    """Review and close another person's emergency access. The audit log shows how the access was used."""
     request = client.compliance_pb.ReviewBreakGlassRequest(id=use, justified=justified, note=note)
     done = client.change(client.compliance.ReviewBreakGlass, request)
     sink.value(as_document(done), f"break-glass {done.id} of {done.person} is {done.state}")
@@ -136,7 +138,7 @@ def review(
 
 @glass.command("list", epilog="Example: dwctl compliance break-glass list")
 def list_uses(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
-    """List the uses of emergency access, with their reviews."""
+    """List uses of emergency access and their reviews."""
     found = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("id", "person", "objects", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
     rows = ((one.id, one.person, _objects(one), one.state, when(one.until_unix_ms), one.reason) for one in found.grants)
@@ -145,7 +147,11 @@ def list_uses(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
 
 def _seconds(text: str) -> int:
     if not 0 < (seconds := parse_duration(text)) <= SECONDS_MAX:
-        raise InvalidArgument("compliance.bad_time", f"nothing can last {text[:32]!r}", hint="write it like 1h or 90d")
+        raise InvalidArgument(
+            "compliance.bad_time",
+            f"duration {text[:32]!r} is out of range",
+            hint="specify a duration such as 1h or 90d",
+        )
     return seconds
 
 

@@ -19,17 +19,19 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 REVIEW_SECONDS = 300.0
-HOLDERS_HELP = "Holders as the list names them, like user/alice."
-NoteOption = Annotated[str, typer.Option(help="The reason, for the record.")]
+HOLDERS_HELP = "Holders from `dwctl compliance review list`, such as user/alice."
+NoteOption = Annotated[str, typer.Option(help="Reason to record with the decision.")]
 
 
 @app.command("list", epilog="Example: dwctl compliance review list; dwctl compliance review list r3")
 def list_(
     client: Client,
     sink: Output,
-    review: Annotated[str, typer.Argument(help="Default: the open review, or else the access as it is now.")] = "",
+    review: Annotated[
+        str, typer.Argument(help="Review ID; default: the open review, or current access if no review is open.")
+    ] = "",
 ) -> None:
-    """List who has which access, and what was decided about it."""
+    """List who has access, and the review decision for each holder."""
     found = client.reviews_pb.AccessList(more=True)
     while found.more:
         request = client.reviews_pb.ListAccessRequest(review=found.review.id or review, skip=len(found.entries))
@@ -40,21 +42,23 @@ def list_(
     columns = ("holder", "access", *(decided if found.review.id else ()))
     rows = ((one.holder, "; ".join(one.rights) or "-", one.decision, one.by, one.note) for one in found.entries)
     sink.table(table("holders", columns, (row[: len(columns)] for row in rows)), as_document(found))
-    sink.note(_status_line(found.review) if found.review.id else "`dwctl compliance review open` begins a review")
+    sink.note(
+        _status_line(found.review) if found.review.id else "to start a review, run `dwctl compliance review open`"
+    )
 
 
 @app.command("open", epilog="Example: dwctl compliance review open --due 14d")
 def open_(
     sink: Output,
-    due: Annotated[str, typer.Option(help="How long there is to attest, up to 90d.")] = "14d",
+    due: Annotated[str, typer.Option(help="Time allowed for attesting, at most 90d.")] = "14d",
     yes: YesFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Open a review of all access. What nobody has attested when it is due expires."""
+    """Open a review of all access. Access that is not attested by the due date expires."""
     if not (seconds := parse_duration(due)):
-        raise InvalidArgument("review.due", "a review needs some time", hint="give a longer --due")
+        raise InvalidArgument("review.due", "--due must be greater than zero", hint="pass a duration such as --due 14d")
     with admin(context) as client:
-        confirm(f"Every user, operator and token that nobody attests within {due} loses its access. Open?", yes=yes)
+        confirm(f"Open a review? Every user, operator and token not attested within {due} will lose access.", yes=yes)
         request = client.reviews_pb.OpenAccessReviewRequest(due_seconds=seconds)
         made = client.change(client.reviews.OpenAccessReview, request, seconds=REVIEW_SECONDS)
     sink.value(as_document(made), _status_line(made))
@@ -66,10 +70,10 @@ def attest(
     client: Client,
     sink: Output,
     holders: Annotated[list[str] | None, typer.Argument(help=HOLDERS_HELP)] = None,
-    everybody: Annotated[bool, typer.Option("--all", help="Attest all that are undecided.")] = False,
+    everybody: Annotated[bool, typer.Option("--all", help="Attest all undecided holders.")] = False,
     note: NoteOption = "",
 ) -> None:
-    """Vouch that holders still need the access that the open review lists."""
+    """Confirm that holders still need the access listed in the open review."""
     request = client.reviews_pb.AttestAccessRequest(holders=holders, all=everybody, note=note)
     found = client.change(client.reviews.AttestAccess, request, seconds=REVIEW_SECONDS)
     sink.value(as_document(found), "\n".join(_decided(found)))
@@ -83,9 +87,9 @@ def expire(
     yes: YesFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """End access now: users are disabled, and operators and tokens are revoked."""
+    """Expire access now. Users are disabled, and operators and tokens are revoked."""
     with admin(context) as client:
-        confirm(f"End the access of {first_few(holders)}?", yes=yes)
+        confirm(f"Expire access for {first_few(holders)}?", yes=yes)
         request = client.reviews_pb.ExpireAccessRequest(holders=holders, note=note)
         found = client.change(client.reviews.ExpireAccess, request, seconds=REVIEW_SECONDS)
     sink.value(as_document(found), "\n".join(_decided(found)))
@@ -93,14 +97,14 @@ def expire(
 
 @app.command(epilog="Example: dwctl compliance review cancel")
 def cancel(client: Client, sink: Output) -> None:
-    """Cancel the open review. Nothing more expires, and it does not count as held."""
+    """Cancel the open review. No further access expires, and the review does not count as completed."""
     ended = client.change(client.reviews.CancelAccessReview, client.reviews_pb.CancelAccessReviewRequest())
     sink.value(as_document(ended), _status_line(ended))
 
 
 @app.command(epilog="Example: dwctl compliance review history")
 def history(client: Client, sink: Output) -> None:
-    """List the reviews, oldest first."""
+    """List access reviews, oldest first."""
     found = client.ask(client.reviews.ListAccessReviews, client.reviews_pb.ListAccessReviewsRequest())
     columns = ("review", "stage", "opened", "ended", Column(name="holders", is_number=True), Column(name="by", rank=1))
     rows = (
@@ -112,12 +116,12 @@ def history(client: Client, sink: Output) -> None:
 
 def _status_line(review: pb.AccessReview) -> str:
     if review.stage == "open":
-        return f"review {review.id} is open; what is not attested by {when(review.due_unix_ms)} expires"
+        return f"review {review.id} is open; access not attested by {when(review.due_unix_ms)} will expire"
     return f"review {review.id} was {review.stage} at {when(review.ended_unix_ms)}"
 
 
 def _decided(found: pb.AccessList) -> Iterator[str]:
     yield from (f"{one.holder} is {one.decision}" for one in found.entries)
     if found.more:
-        yield "`dwctl compliance review list` shows the others"
+        yield "run `dwctl compliance review list` to see the rest"
     yield _status_line(found.review)

@@ -28,7 +28,7 @@ app = typer.Typer(no_args_is_help=True)
 BUNDLE_BYTES_MIN = 64 * KIB
 MISSING_SHOWN_MAX = 12
 MEASURE_SECONDS = 35.0
-NodesOption = Annotated[list[str] | None, typer.Option("--node", help="Only this node (name or id); may be repeated.")]
+NodesOption = Annotated[list[str] | None, typer.Option("--node", help="Only this node (name or ID); repeatable.")]
 
 
 class Part(StrEnum):
@@ -41,23 +41,26 @@ class Part(StrEnum):
 @app.command(epilog="Example: dwctl debug bundle; dwctl debug bundle n3.tar.gz --node n3")
 def bundle(
     sink: Output,
-    file: Annotated[Path | None, typer.Argument(help="The file to make; default: dwd-bundle-TIME.tar.gz.")] = None,
+    file: Annotated[Path | None, typer.Argument(help="Output file; default: dwd-bundle-TIME.tar.gz.")] = None,
     nodes: NodesOption = None,
-    max_size: Annotated[str, typer.Option(help="The most that it may hold, before compression.")] = "128MiB",
-    redact: Annotated[bool, typer.Option("--redact/--no-redact", help="Take out what looks like a secret.")] = True,
+    max_size: Annotated[str, typer.Option(help="Maximum bundle size before compression.")] = "128MiB",
+    redact: Annotated[bool, typer.Option("--redact/--no-redact", help="Redact values that look like secrets.")] = True,
     context: ContextOption = None,
 ) -> None:
-    """Collect status, logs, metrics and stacks of all nodes in one file. What could not be had is listed."""
+    """Collect a support bundle.
+
+    It contains the status, logs, metrics and stack traces of all nodes, and lists anything that could not be collected.
+    """
     from dwctl.diagnosis.archive import new_archive
     from dwctl.diagnosis.collector import Collector
 
     bytes_max = parse_bytes(max_size)
     if bytes_max < BUNDLE_BYTES_MIN:
-        raise InvalidArgument("bundle.too_small", f"nothing fits into {max_size}", hint="allow 64KiB or more")
+        raise InvalidArgument("bundle.too_small", f"--max-size {max_size} is too small", hint="specify at least 64KiB")
     path = file or Path(time.strftime("dwd-bundle-%Y%m%d-%H%M%S.tar.gz", time.gmtime()))
     with admin(context) as client:
         chosen = _chosen(client, nodes)
-        with new_archive(path, bytes_max=bytes_max, redacting=redact) as archive, sink.progress(unit="pieces") as bar:
+        with new_archive(path, bytes_max=bytes_max, redacting=redact) as archive, sink.progress(unit="items") as bar:
             task = bar.add_task("collecting", total=None)
             Collector(client, archive).collect(
                 chosen, lambda done, total: bar.update(task, completed=done, total=total)
@@ -69,14 +72,14 @@ def bundle(
 def _written(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:
     care = f"{counted(archive.secrets, 'secret')} redacted" if redacted else "secrets are NOT redacted"
     size = format_bytes(path.stat().st_size)
-    lines = [f"wrote {path} ({size})", f"{counted(len(archive.pieces), 'piece')} of {counted(nodes, 'node')}; {care}"]
+    lines = [f"wrote {path} ({size})", f"{counted(len(archive.pieces), 'item')} from {counted(nodes, 'node')}; {care}"]
     folders: dict[tuple[str, str], list[str]] = {}
     for name, why in sorted(archive.missing.items()):
         folders.setdefault((name.rpartition("/")[0], why), []).append(name)
     for (folder, why), names in list(folders.items())[:MISSING_SHOWN_MAX]:
-        lines.append(f"missing: {names[0] if len(names) == 1 else f'{len(names)} pieces in {folder}/'}: {why}")
+        lines.append(f"missing: {names[0] if len(names) == 1 else f'{len(names)} items in {folder}/'}: {why}")
     if len(folders) > MISSING_SHOWN_MAX:
-        lines.append("more is missing: README.txt in the bundle lists it")
+        lines.append("more items are missing; see README.txt in the bundle")
     return "\n".join(lines)
 
 
@@ -84,19 +87,20 @@ def _written(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str
 def perf(
     sink: Output,
     nodes: NodesOption = None,
-    only: Annotated[list[Part] | None, typer.Option(help="Only this part; may be repeated.")] = None,
+    only: Annotated[list[Part] | None, typer.Option(help="Only this benchmark; repeatable.")] = None,
     context: ContextOption = None,
 ) -> None:
-    """Measure disk, network, codec and commit on each node, beside what is normal.
+    """Benchmark disk, network, codec and commit speed on each node.
 
-    It loads one node at a time, for a few seconds. Exits 1 if something could not be measured.
+    Results are compared with typical values. Puts load on one node at a time, for a few seconds. Exits 1 if a
+    measurement fails.
     """
     found: list[perf_page.Measured] = []
     with admin(context) as client, sink.progress(unit="parts") as bar:
         work = [(node, part) for node in _chosen(client, nodes) for part in Part if not only or part in only]
         task = bar.add_task("", total=len(work))
         for node, part in work:
-            bar.update(task, description=f"{part} of {node.name}", completed=len(found))
+            bar.update(task, description=f"{part} on {node.name}", completed=len(found))
             found.append(_measured(client, node, part))
     sink.table(perf_page.figures(found, short=sink.on_terminal), perf_page.document(found))
     for remark in perf_page.remarks(found):

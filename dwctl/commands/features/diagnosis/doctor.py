@@ -22,12 +22,12 @@ PIPE_COLUMNS = 10_000
 def doctor(
     sink: Output,
     everything: Annotated[bool, typer.Option("--all", help="List every check and every finding.")] = False,
-    skip: Annotated[list[str] | None, typer.Option(help="Leave this check out; may be repeated.")] = None,
+    skip: Annotated[list[str] | None, typer.Option(help="Skip this check; repeatable.")] = None,
     context: ContextOption = None,
 ) -> None:
-    """Check the set-up for likely faults. Exits 1 on a warning or worse, or if facts were missing."""
+    """Check the cluster for common problems. Exits 1 on a warning or worse, or if some data could not be collected."""
     with admin(context) as client, sink.steps() if sink.on_terminal else nullcontext(str) as step:
-        step("asking every node")
+        step("contacting all nodes")
         found = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
     if sink.as_json:
         sink.table(doctor_page.findings(found), as_document(found))

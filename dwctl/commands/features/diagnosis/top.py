@@ -26,14 +26,14 @@ OVERVIEW_SECONDS = 6.0
 def top(
     sink: Output,
     interval: Annotated[
-        float, typer.Option(min=0.2, max=3600, help="Seconds between two looks; rates are means over them.")
+        float, typer.Option(min=0.2, max=3600, help="Seconds between refreshes. Rates are averaged over this interval.")
     ] = INTERVAL_SECONDS,
-    wanted: Annotated[str, typer.Option("--filter", help="Show only the rows that hold this text.")] = "",
-    once: Annotated[bool, typer.Option("--once", help="Print one picture and end, as in a pipe.")] = False,
-    since: Annotated[str, typer.Option(help="Sum up the history since then, like 3h or 7d, and end.")] = "",
+    wanted: Annotated[str, typer.Option("--filter", help="Show only rows that contain this text.")] = "",
+    once: Annotated[bool, typer.Option("--once", help="Print one snapshot and exit, as when output is piped.")] = False,
+    since: Annotated[str, typer.Option(help="Summarize the history since this time, such as 3h or 7d, and exit.")] = "",
     context: ContextOption = None,
 ) -> None:
-    """Watch nodes, shards, traffic, healing, jobs, alerts and events. Press ? for the keys."""
+    """Watch nodes, shards, traffic, repairs, jobs, alerts and events. Press ? for keyboard shortcuts."""
     from dwctl.top import live
     from dwctl.top.view import View
 

@@ -18,22 +18,24 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import monitor_pb2
 
 SECONDS_MAX = 1 << 31
-Target = Annotated[str, typer.Argument(help="An address, a network, a key's or token's id, or an account: user/ann.")]
+Target = Annotated[
+    str, typer.Argument(help="An address, a network, a key or token ID, or an account such as user/ann.")
+]
 
 app = typer.Typer()
 
 
 @app.command(epilog="Example: dwctl security status")
 def status(client: Client, sink: Output) -> None:
-    """Show what is watched for, and from where sign-ins fail."""
+    """Show the attack detectors and the sources of failed sign-ins."""
     found = client.ask(client.monitor.GetSecurityStatus, client.monitor_pb.GetSecurityStatusRequest())
     if not found.watching:
-        lines = [f"Attacks are not watched for: {found.why_not}."]
+        lines = [f"Attack detection is off: {found.why_not}."]
     elif found.why_not:
-        lines = [f"Attacks are watched for, but the counts are not known: {found.why_not}."]
+        lines = [f"Attack detection is on, but its counters are unavailable: {found.why_not}."]
     else:
-        lines = [f"Attacks are watched for, and {found.judge} keeps the counts of all nodes."]
-    lines.append(f"{counted(found.lockouts, 'lockout')} in force, {found.allowances} on the allow-list.")
+        lines = [f"Attack detection is on; {found.judge} aggregates the counters of all nodes."]
+    lines.append(f"{counted(found.lockouts, 'active lockout')}, {found.allowances} on the allow-list.")
     columns = ("detector", "answer", Column(name="limit", is_number=True), "within", "counts")
     rows = (
         (
@@ -47,7 +49,9 @@ def status(client: Client, sink: Output) -> None:
         failing = ((one.address, f"{one.failures:,}") for one in found.failing)
         tables.append(table("addresses", ("address", Column(name="failures in an hour", is_number=True)), failing))
     sink.page(lines, tables, as_document(found))
-    sink.note("auto: lock out or slow down a caller from a new network, else alert; note: only record it in the trail")
+    sink.note(
+        "auto: lock out or throttle callers from unknown networks, otherwise alert; note: only write to the audit log"
+    )
 
 
 @app.command(epilog="Example: dwctl security events --since 7d --detector brute_force")
@@ -55,10 +59,10 @@ def events(
     client: Client,
     sink: Output,
     since: Since = "1d",
-    detector: Annotated[str, typer.Option(help="Only the findings of this detector.")] = "",
-    limit: Annotated[int, typer.Option(min=1, max=1_000, help="The newest so many.")] = 100,
+    detector: Annotated[str, typer.Option(help="Only findings of this detector.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=1_000, help="Number of recent findings to show.")] = 100,
 ) -> None:
-    """List the attacks that were seen, from the audit trail, and what was done about each."""
+    """List detected attacks and the action taken, from the audit log."""
     now_ms = now_unix_ms()
     seconds = min(max(1, (now_ms - parse_since(since, now_ms)) // 1000), SECONDS_MAX)
     request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
@@ -68,21 +72,21 @@ def events(
     out = sink
     out.table(table("findings", columns, rows), as_document(found))
     if found.more:
-        out.note("there may be earlier ones: raise --limit")
+        out.note("earlier findings may exist; raise --limit")
 
 
 @app.command(epilog="Example: dwctl security lockouts")
 def lockouts(client: Client, sink: Output) -> None:
-    """List the keys that are locked out or slowed down, and the addresses that are blocked."""
+    """List locked-out or throttled keys, and blocked addresses."""
     found = client.ask(client.monitor.ListLockouts, client.monitor_pb.ListLockoutsRequest())
     sink.table(_lockouts(found), as_document(found))
 
 
 @app.command(epilog="Example: dwctl security unlock user/ann")
 def unlock(client: Client, sink: Output, target: Target) -> None:
-    """End the lockouts of a key, an account or a place now. New failures bring them back."""
+    """Clear the lockouts of a key, account or network. New failures can trigger them again."""
     ended = client.change(client.monitor.Unlock, client.monitor_pb.UnlockRequest(target=target))
-    sink.value(as_document(ended), f"ended {counted(len(ended.lockouts), 'lockout')} of {target}")
+    sink.value(as_document(ended), f"cleared {counted(len(ended.lockouts), 'lockout')} for {target}")
 
 
 def _lockouts(found: monitor_pb2.LockoutsReply) -> Table:
@@ -97,7 +101,7 @@ def _lockouts(found: monitor_pb2.LockoutsReply) -> Table:
     )
     rows = (
         (
-            *(one.credential or "any that fails", one.account or "-", one.place or "everywhere", one.answer),
+            *(one.credential or "any failing key", one.account or "-", one.place or "everywhere", one.answer),
             *(one.detector, time_left((one.until_unix_ms - found.now_unix_ms) / 1000), str(one.strikes)),
         )
         for one in found.lockouts

@@ -36,7 +36,7 @@ def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, colour
             lines += [[(name, "")], *plot([curve], result.unit, times, width=width, rows=min(rows, ROWS_APART)), []]
     lines += _legend(names, curves, result.unit, width)
     if hidden := len(result.series) - len(shown):
-        lines.append([(f"and {hidden} lower series: choose with --where", "dim")])
+        lines.append([(f"{hidden} series with lower peaks not shown; filter with --where", "dim")])
     return [cut(line, width) for line in lines]
 
 

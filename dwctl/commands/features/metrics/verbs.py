@@ -31,9 +31,9 @@ AXIS_CHARS = 12
 _MATCHER = re.compile(r"(\w+)(=~|!~|!=|=)(.*)", re.DOTALL)
 _PERCENTILE = re.compile(r"p(\d{1,2}(?:\.\d+)?)")
 
-MetricArgument = Annotated[str, typer.Argument(help="The metric, like gateway.requests.")]
-StepOption = Annotated[str, typer.Option(help="The time between two points, like 1m.")]
-UntilOption = Annotated[str, typer.Option(help="End then, like 2h or 2026-03-01T22:00Z.")]
+MetricArgument = Annotated[str, typer.Argument(help="Metric name, such as gateway.requests.")]
+StepOption = Annotated[str, typer.Option(help="Interval between data points, such as 1m.")]
+UntilOption = Annotated[str, typer.Option(help="End time, such as 2h or 2026-03-01T22:00Z.")]
 
 
 @frozen
@@ -43,23 +43,26 @@ class Selection:
     read: Annotated[
         str,
         typer.Option(
-            help="Of a gauge: value, min, mean, max. Of a counter: rate, increase. "
-            "Of a histogram: p99, another percentile, mean, rate, increase. The first is the default."
+            help=(
+                "For a gauge: value, min, mean, max. For a counter: rate, increase. For a histogram: p99, another "
+                "percentile, mean, rate, increase. The first of each is the default."
+            )
         ),
     ] = ""
     where: Annotated[
-        list[str] | None, typer.Option(help="Only series like node=n1, status!=200 or status=~5..; repeatable.")
+        list[str] | None,
+        typer.Option(help="Filter series by label, such as node=n1, status!=200 or status=~5..; repeatable."),
     ] = None
-    by: Annotated[list[str] | None, typer.Option(help="A series for each value of this label; repeatable.")] = None
-    combine: Annotated[str, typer.Option(help="How the other series become one: sum, max, min or mean.")] = "sum"
-    window: Annotated[str, typer.Option(help="The time that each point sums up, like 5m; default: the step.")] = ""
+    by: Annotated[list[str] | None, typer.Option(help="Group by this label; repeatable.")] = None
+    combine: Annotated[str, typer.Option(help="How to aggregate the series in a group: sum, max, min or mean.")] = "sum"
+    window: Annotated[str, typer.Option(help="Time window that each point covers, such as 5m; default: the step.")] = ""
 
 
 @app.command("list", epilog="Example: dwctl metrics list; dwctl metrics list raft")
 def list_(
     client: Client,
     sink: Output,
-    text: Annotated[str, typer.Argument(help="Only metrics with this in their name or meaning.")] = "",
+    text: Annotated[str, typer.Argument(help="Only metrics whose name or description contains this text.")] = "",
 ) -> None:
     """List the metrics that the nodes record."""
     found = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
@@ -74,12 +77,12 @@ def query(
     sink: Output,
     metric: MetricArgument,
     selection: Selection = Selection(),
-    since: Annotated[str, typer.Option(help="Points from then on, like 3h; default: only the last.")] = "",
+    since: Annotated[str, typer.Option(help="Start time, such as 3h; default: only the latest point.")] = "",
     until: UntilOption = "",
     step: StepOption = "",
-    promql: Annotated[bool, typer.Option("--promql", help="Print how to ask Prometheus the same.")] = False,
+    promql: Annotated[bool, typer.Option("--promql", help="Print the equivalent PromQL query.")] = False,
 ) -> None:
-    """Show the values of a metric, from the history of all nodes."""
+    """Query a metric from the history of all nodes."""
     span = _span(since, until, step, TABLE_POINTS)
     found = _ask(client, _query(client, metric, selection), span)
     if promql:
@@ -87,7 +90,7 @@ def query(
         return
     sink.table(_values(found, for_people=sink.on_terminal), as_document(found))
     if selection.where and not found.results[0].series:
-        sink.note("no series fits --where: --by LABEL shows the values that a label has")
+        sink.note("no series matches --where; use --by LABEL to see a label's values")
     note_unreachable(sink, found)
 
 
@@ -96,13 +99,13 @@ def graph(
     sink: Output,
     metric: MetricArgument,
     selection: Selection = Selection(),
-    since: Annotated[str, typer.Option(help="Begin then, like 3h, 30d or 2026-03-01.")] = "1h",
+    since: Annotated[str, typer.Option(help="Start time, such as 3h, 30d or 2026-03-01.")] = "1h",
     until: UntilOption = "",
     step: StepOption = "",
-    height: Annotated[int, typer.Option(min=4, max=100, help="The lines of the plot, at most.")] = 13,
+    height: Annotated[int, typer.Option(min=4, max=100, help="Maximum height of the plot in lines.")] = 13,
     context: ContextOption = None,
 ) -> None:
-    """Draw a metric over time. The line breaks where nothing was recorded."""
+    """Plot a metric over time. Gaps in the line mean that no data was recorded."""
     from dwctl.commands.features.metrics.graph import graph as drawn
 
     width = width_of(sys.stdout)
@@ -114,13 +117,13 @@ def graph(
     elif found.results[0].series:
         sink.lines(drawn(found, width=width, rows=height, coloured=has_colours(sys.stdout)))
     else:
-        print_line("nothing was recorded in that time")
+        print_line("no data in this time range")
     note_unreachable(sink, found)
 
 
 def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
     if found.unreachable:
-        sink.note(f"without the numbers of {first_few(found.unreachable)}: no answer; see `dwctl status`")
+        sink.note(f"no response from {first_few(found.unreachable)}, so the data is incomplete; see `dwctl status`")
 
 
 def history_seconds(text: str) -> int:
@@ -136,14 +139,16 @@ def seconds_since(text: str) -> int:
 
 def _within_history(text: str, seconds: int) -> int:
     if seconds > DAYS_MAX * 86_400:
-        raise InvalidArgument("dwctl.usage", f"{text} is too long", hint=f"the history goes back {DAYS_MAX} days")
+        raise InvalidArgument("dwctl.usage", f"{text} is too long", hint=f"the history covers at most {DAYS_MAX} days")
     return seconds
 
 
 def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
     back, end_back = seconds_since(since), seconds_since(until)
     if since and back <= end_back:
-        raise InvalidArgument("dwctl.usage", "that span of time is empty", hint="make --since longer than --until")
+        raise InvalidArgument(
+            "dwctl.usage", "the time range is empty", hint="set --since to an earlier time than --until"
+        )
     return {
         "seconds": back - end_back if since else 0,
         "step_seconds": history_seconds(step) or (step_for(back - end_back, points) if since else 0),
@@ -164,8 +169,8 @@ def _query(client: Client, metric: str, selection: Selection) -> metrics_pb2.Met
     for text in selection.where or ():
         matcher = _MATCHER.fullmatch(text)
         if matcher is None:
-            hint = "write it like node=n1, status!=200 or status=~5.."
-            raise InvalidArgument("dwctl.usage", f"{text[:64]!r} is no condition on a label", hint=hint)
+            hint = "use the form node=n1, status!=200 or status=~5.."
+            raise InvalidArgument("dwctl.usage", f"{text[:64]!r} is not a valid label matcher", hint=hint)
         value = re.sub(r'^"(.*)"$', r"\1", matcher[3])  # PromQL has the quotes
         made.where.add(label=matcher[1].lower(), match=matcher[2], value=value)
     return made
@@ -189,4 +194,4 @@ def _values(found: metrics_pb2.QueryMetricsReply, *, for_people: bool) -> Table:
         for series in result.series
         for point in series.points
     )
-    return table("values were recorded", (*labels, "time", Column(name="value", is_number=True)), rows)
+    return table("recorded values", (*labels, "time", Column(name="value", is_number=True)), rows)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 LISTED_MAX = 1_000
-UserOption = Annotated[str, typer.Option(help="Only the queries of this account, like user/ann or operator/bob.")]
+UserOption = Annotated[str, typer.Option(help="Only queries by this account, such as user/ann or operator/bob.")]
 _COLUMNS = (
     Column(name="query", rank=2),
     Column(name="began", rank=5),
@@ -34,10 +34,10 @@ _COLUMNS = (
 
 @app.command(epilog="Example: dwctl sql running")
 def running(client: Client, sink: Output, user: UserOption = "") -> None:
-    """List the queries that wait or run on any node."""
+    """List queued and running queries on all nodes."""
     found = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
     # The id stays at any width, because `cancel` needs it.
-    _show(sink, "queries under way", (Column(name="query"), *_COLUMNS[1:]), found)
+    _show(sink, "active queries", (Column(name="query"), *_COLUMNS[1:]), found)
 
 
 @app.command(epilog="Example: dwctl sql history --user user/ann")
@@ -45,12 +45,15 @@ def history(
     client: Client,
     sink: Output,
     user: UserOption = "",
-    suspicious: Annotated[bool, typer.Option("--suspicious", help="Only those that look like injections.")] = False,
-    limit: Annotated[int, typer.Option(min=1, max=LISTED_MAX, help="Show this many of the latest.")] = 20,
+    suspicious: Annotated[
+        bool, typer.Option("--suspicious", help="Only queries that look like SQL injection.")
+    ] = False,
+    limit: Annotated[int, typer.Option(min=1, max=LISTED_MAX, help="Number of recent queries to show.")] = 20,
 ) -> None:
-    """List the latest queries of all nodes, without their literals.
+    """List recent queries on all nodes, with literals removed.
 
-    A node forgets them when it restarts. The audit trail keeps them: `dwctl audit query --action sql:Query`.
+    A node's history is cleared when it restarts. The audit log keeps the queries: `dwctl audit query --action
+    sql:Query`.
     """
     request = client.sql_pb.ListQueriesRequest(ended=True, user=user, suspicious=suspicious, limit=limit)
     found = client.ask(client.sql.ListQueries, request)
@@ -59,11 +62,11 @@ def history(
 
 @app.command(epilog="Example: dwctl sql cancel 3f1c0a9d5e7b2c41")
 def cancel(
-    client: Client, sink: Output, query: Annotated[str, typer.Argument(help="Its id, as `dwctl sql running` shows it.")]
+    client: Client, sink: Output, query: Annotated[str, typer.Argument(help="Query ID from `dwctl sql running`.")]
 ) -> None:
-    """End a query that waits or runs. Its client gets an error."""
+    """Cancel a queued or running query. Its client receives an error."""
     ended = client.change(client.sql.CancelQuery, client.sql_pb.CancelQueryRequest(id=query))
-    text = f"cancelled the query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
+    text = f"cancelled query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
     sink.value(as_document(ended), text)
 
 
@@ -71,9 +74,9 @@ def cancel(
 def usage(
     client: Client,
     sink: Output,
-    days: Annotated[int, typer.Option(min=1, max=31, help="Show this many days, today included.")] = 1,
+    days: Annotated[int, typer.Option(min=1, max=31, help="Number of days to show, including today.")] = 1,
 ) -> None:
-    """Show the queries and scanned bytes that each user was charged. Days are in UTC."""
+    """Show the queries and scanned bytes charged to each user. Days are in UTC."""
     found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
     figures = (Column(name=name, is_number=True) for name in ("queries", "scanned", "left"))
     rows = (
@@ -107,7 +110,7 @@ def _show(sink: Output, title: str, columns: tuple[Column, ...], found: sql_pb2.
     )
     sink.table(table(title, columns, rows), as_document(found))
     if found.silent_nodes:
-        sink.note(f"no answer from {first_few(found.silent_nodes)}; their queries are missing")
+        sink.note(f"no response from {first_few(found.silent_nodes)}; their queries are not listed")
 
 
 def _text(query: sql_pb2.QueryInfo) -> str:

@@ -15,7 +15,7 @@ _QUIT = frozenset({"\\q", "quit", "exit"})
 
 def converse(run: Callable[[str], None], sink: Output) -> None:
     """Returns at Ctrl-D. A query that fails or is cancelled ends only itself."""
-    sink.note("End a query with a semicolon. SHOW TABLES; lists the tables. Ctrl-D leaves.")
+    sink.note("End each query with a semicolon. Type SHOW TABLES; to list tables. Press Ctrl-D to exit.")
     with _line_editing():
         while (text := _next_query(sink)) is not None:
             try:
@@ -62,7 +62,9 @@ def _next_query(sink: Output) -> str | None:
         if not lines and line.strip(" ;").lower() in _QUIT:
             return None
         if not lines and line.startswith("\\"):
-            sink.note("This is not psql. SHOW TABLES; lists the tables, and DESCRIBE NAME; the columns of one.")
+            sink.note(
+                "psql commands are not supported. Use SHOW TABLES; to list tables, and DESCRIBE NAME; to list columns."
+            )
         elif lines or line.strip():
             lines.append(line)
     return "\n".join(lines)

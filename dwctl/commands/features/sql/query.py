@@ -29,7 +29,7 @@ _PARAMETER = re.compile(r"\$?(?P<name>\w+)(?::(?P<kind>[a-z]+)(?P<listed>\[\])?)
 )
 def query(
     sink: Output,
-    text: Annotated[str, typer.Argument(help="The query. Without it, standard input is read.")] = "",
+    text: Annotated[str, typer.Argument(help="The query. If omitted, it is read from standard input.")] = "",
     file: Annotated[Path | None, typer.Option("--file", "-f", help="Read the query from this file.")] = None,
     param: Annotated[
         list[str] | None,
@@ -37,29 +37,33 @@ def query(
             "--param",
             "-p",
             metavar="NAME[:TYPE]=VALUE",
-            help="The value of $NAME, or of the nth ? if NAME is n. Types: text (default), int, float, decimal, bool, "
-            "date, time, timestamp, interval, blob, null. A list has commas: ids:int[]=1,2,3.",
+            help=(
+                "The value of $NAME, or of the nth ? if NAME is the number n. Types: text (default), int, float, "
+                "decimal, bool, date, time, timestamp, interval, blob, null. Lists are comma-separated: "
+                "ids:int[]=1,2,3."
+            ),
         ),
     ] = None,
-    explain: Annotated[bool, typer.Option("--explain", help="Show the plan, and run nothing.")] = False,
-    analyze: Annotated[bool, typer.Option("--analyze", help="Run it, and show the plan with rows and times.")] = False,
+    explain: Annotated[bool, typer.Option("--explain", help="Show the query plan without running the query.")] = False,
+    analyze: Annotated[bool, typer.Option("--analyze", help="Run it and show the plan with rows and timings.")] = False,
     arrow: Annotated[bool, typer.Option("--arrow", help="Write an Arrow IPC stream.")] = False,
-    timeout: Annotated[str, typer.Option(metavar="TIME", help="Fail sooner than sql.timeout says, like 5s.")] = "",
-    purpose: Annotated[str, typer.Option(help="Why you read, for buckets under HIPAA, like treatment.")] = "",
+    timeout: Annotated[str, typer.Option(metavar="TIME", help="A timeout below sql.timeout, such as 5s.")] = "",
+    purpose: Annotated[str, typer.Option(help="Purpose of access for buckets under HIPAA, such as treatment.")] = "",
     context: ContextOption = None,
 ) -> None:
-    """Run a read-only query with your own rights. The word `query` may be left out.
+    """Run a read-only SQL query with your permissions. The subcommand `query` is optional.
 
-    At a terminal and without a query, it prompts for one after the other. Ctrl-C cancels a query.
+    On a terminal and without a query, it starts an interactive prompt. Ctrl-C cancels a query.
     """
     if text and file:
-        raise _usage("there is a query and a --file", "give only one of them")
+        raise _usage("a query and --file cannot be used together", "pass only one of them")
     if explain + analyze + arrow > 1 or (arrow and sink.as_json):
-        raise _usage("these options do not go together", "--explain and --analyze give a plan, and --arrow gives rows")
+        hint = "pass only one of --explain, --analyze and --arrow; --arrow also excludes other output formats"
+        raise _usage("invalid combination of options", hint)
     if arrow and sys.stdout.isatty():
-        raise _usage("Arrow is not for a terminal", "send it to a file or a pipe")
+        raise _usage("cannot write Arrow output to a terminal", "redirect the output to a file or pipe")
     if not re.fullmatch(r"[a-z-]*", purpose):
-        raise _usage("that is no purpose", "`dwctl compliance grant list` shows yours")
+        raise _usage("invalid --purpose", "run `dwctl compliance grant list` to see your purposes")
     options = QueryOptions(
         parameters=_parameters(param or ()),
         mode="explain" if explain else "analyze" if analyze else "run",
@@ -69,8 +73,8 @@ def query(
     )
     prompts = not text and file is None and can_ask()
     if param and text and not re.search(r"[$?]", text):
-        hint = "put the query into single quotes, because the shell replaces $name between double ones"
-        raise _usage("there is a --param, but the query has no parameter", hint)
+        hint = "put the query in single quotes, because the shell expands $name inside double quotes"
+        raise _usage("--param was passed, but the query has no parameters", hint)
     if not prompts:
         with blaming(file or "standard input", code="dwctl.usage"):
             text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
@@ -89,10 +93,10 @@ def _parameters(words: list[str] | tuple[()]) -> dict[str, dict[str, object]]:
     found: dict[str, dict[str, object]] = {}
     for word in words:
         if (match := _PARAMETER.fullmatch(word)) is None:
-            raise _usage("a --param is not NAME=VALUE", "write it like -p city=Oslo or -p n:int=10")
+            raise _usage("--param must have the form NAME=VALUE", "use the form -p city=Oslo or -p n:int=10")
         name, kind, value = match["name"], match["kind"] or "text", match["value"]
         if name in found:
-            raise _usage(f"the parameter {name} is given twice", f"a list is written like -p {name}:{kind}[]=A,B")
+            raise _usage(f"duplicate parameter {name}", f"to pass a list, use -p {name}:{kind}[]=A,B")
         items = [{"type": kind, "value": item} for item in value.split(",") if value]
         found[name] = {"type": "list", "items": items} if match["listed"] else {"type": kind, "value": value}
     return found

@@ -85,7 +85,9 @@ def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Out
                     return reply.summary
                 case _:  # a later release may send more
                     pass
-    raise Unavailable("dwctl.connection_lost", "the answer ended before its result was complete", hint="try again")
+    raise Unavailable(
+        "dwctl.connection_lost", "the response ended before the result was complete", hint="retry the query"
+    )
 
 
 class _Bar:

@@ -23,16 +23,23 @@ NameArgument = Annotated[str, typer.Argument(help="The view's name.")]
 def create(
     sink: Output,
     name: NameArgument,
-    pattern: Annotated[str, typer.Argument(help="Its files, like 'BUCKET/PREFIX/*.parquet'; ** reaches into folders.")],
-    form: Annotated[str, typer.Option("--format", help="parquet, csv or json; default: as the pattern ends.")] = "",
+    pattern: Annotated[
+        str, typer.Argument(help="File pattern, such as 'BUCKET/PREFIX/*.parquet'; ** matches nested folders.")
+    ],
+    form: Annotated[
+        str, typer.Option("--format", help="parquet, csv or json; default: from the pattern's extension.")
+    ] = "",
     option: Annotated[
-        list[str] | None, typer.Option(help="An option of read(), like 'delim=;'. Repeat it for more.")
+        list[str] | None, typer.Option(help="An option for read(), such as 'delim=;'; repeatable.")
     ] = None,
-    comment: Annotated[str, typer.Option(help="What it is about, for those who browse the tables.")] = "",
-    replace: Annotated[bool, typer.Option("--replace", help="Take the place of the view of this name.")] = False,
+    comment: Annotated[str, typer.Option(help="A description of the view, shown when browsing tables.")] = "",
+    replace: Annotated[bool, typer.Option("--replace", help="Replace an existing view with this name.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Give files a name for queries. That grants nothing: each caller reads them with their own rights."""
+    """Create a view over a set of files.
+
+    The view grants no access: callers read the files with their own permissions.
+    """
     options = _options(option or [])
     with admin(context) as client:
         request = client.sql_views_pb.CreateViewRequest(
@@ -40,7 +47,7 @@ def create(
         )
         made = client.change(client.sql_views.CreateView, request)
     if options and not made.options:
-        hint = "finish the upgrade to 1.2, then repeat this with --replace"
+        hint = "finish the upgrade to 1.2, then rerun the command with --replace"
         raise Conflict("meta.version_needed", f"the node created the view {made.name} without its options", hint=hint)
     text = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
     sink.value(as_document(made), text)
@@ -55,24 +62,24 @@ def list_(client: Client, sink: Output) -> None:
     out = sink
     out.table(table("views", columns, rows), as_document(found))
     if not found.views:
-        out.note("there is no view: see `dwctl sql table create --help`")
+        out.note("no views are defined; see `dwctl sql table create --help`")
 
 
 @app.command(epilog="Example: dwctl sql table show sales")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
-    """Show a view, with the columns that its files had when it was made."""
+    """Show a view, with the columns its files had when it was created."""
     found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
     columns = table("columns", ("column", "type"), ((one.name, one.type) for one in found.columns))
     out = sink
     out.page(_lines(found), [columns], as_document(found))
     if not found.columns:
-        out.note(f'its columns are not shown here: dwctl sql "describe {name}"')
+        out.note(f'columns are not shown here; run: dwctl sql "describe {name}"')
 
 
 @app.command(epilog="Example: dwctl sql table drop sales --yes")
 def drop(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Drop a view. Its objects stay, and queries that have begun go on."""
-    confirm(f"Drop view {name}? New queries that name it will fail.", yes=yes, name=name)
+    """Drop a view. Its objects are not deleted, and running queries continue."""
+    confirm(f"Drop view {name}? New queries that use it will fail.", yes=yes, name=name)
     client.change(client.sql_views.DropView, client.sql_views_pb.DropViewRequest(name=name))
     sink.value({"dropped": name}, f"dropped view {name}")
 
@@ -84,7 +91,7 @@ def _options(typed: list[str]) -> dict[str, str]:
         found = re.fullmatch(r"(\w+)(?: *=> *(?=.)|=)(.*)", text, re.DOTALL)
         if found is None or found[1] in options:
             hint = "pass each option once, as in --option 'delim=;' --option header=false"
-            raise InvalidArgument("sql.invalid_read", f"--option cannot take {text[:64]!r}", hint=hint)
+            raise InvalidArgument("sql.invalid_read", f"invalid or duplicate --option {text[:64]!r}", hint=hint)
         options[found[1]] = found[2]
     return options
 

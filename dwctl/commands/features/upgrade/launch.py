@@ -33,30 +33,35 @@ class OnFailure(StrEnum):
     ROLLBACK = "rollback"
 
 
-ReleaseArgument = Annotated[str, typer.Argument(help="The new release, like 1.2.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such as 1.2.0.")]
 
 
 @frozen
 class Rollout:
     """How the nodes are upgraded."""
 
-    method: Annotated[Method | None, typer.Option(help="How nodes change their binary; default: as in dwd.toml.")] = (
-        None
-    )
-    canary: Annotated[str, typer.Option(metavar="NODE", help="The node that goes first; else the plan chooses.")] = ""
-    soak: Annotated[str, typer.Option(metavar="TIME", help="How long the canary is watched; default: 10m.")] = ""
+    method: Annotated[
+        Method | None, typer.Option(help="How nodes install the new release; default: as set in dwd.toml.")
+    ] = None
+    canary: Annotated[
+        str, typer.Option(metavar="NODE", help="The node to upgrade first; default: chosen by the plan.")
+    ] = ""
+    soak: Annotated[str, typer.Option(metavar="TIME", help="How long to monitor the canary; default: 10m.")] = ""
     on_failure: Annotated[
-        OnFailure | None, typer.Option(help="What follows when a node after the canary fails; default: stop.")
+        OnFailure | None, typer.Option(help="What to do if a node fails after the canary stage; default: stop.")
     ] = None
     auto_finalize: Annotated[
-        str, typer.Option(metavar="TIME", help="Finalise so long after the last node, like 72h.")
+        str,
+        typer.Option(
+            metavar="TIME", help="Finalize automatically this long after the last node is upgraded, such as 72h."
+        ),
     ] = ""
-    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Go on although this check fails.")] = None
+    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Continue even if this check fails.")] = None
     at_once: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Take at most so many nodes away together.")
+        int | None, typer.Option(min=1, metavar="N", help="Maximum number of nodes to take offline at once.")
     ] = None
     drain: Annotated[
-        str, typer.Option(metavar="TIME", help="How long load balancers get before a node stops; default: 5s.")
+        str, typer.Option(metavar="TIME", help="Time for load balancers to drain before a node stops; default: 5s.")
     ] = ""
 
     def arguments(self, release: str, hold: str = "", **others: object) -> dict[str, str]:
@@ -71,7 +76,7 @@ class Rollout:
 
 @app.command(epilog="Example: dwctl upgrade plan 1.2.0; dwctl upgrade plan 1.2.0 --canary n3 --waive backups")
 def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
-    """Run the pre-flight checks, and show in which order the nodes would go. Exits 4 if a check blocks."""
+    """Run the pre-flight checks and show the upgrade order. Exits 4 if a check blocks the upgrade."""
     arguments = rollout.arguments(release)
     with upgrade_client(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
@@ -80,7 +85,7 @@ def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), c
         if remedies := list(page.remedies(found.checks)):
             sink.table(checks, as_document(found))
             message = "\n  ".join([f"the upgrade to {release} is blocked:", *remedies])
-            raise SafetyRefused("upgrade.blocked", message, hint="plan it again once that is mended")
+            raise SafetyRefused("upgrade.blocked", message, hint="fix these problems, then rerun the plan")
         planned = ask_plan(client, client.jobs_pb.StartJobRequest(kind=ROLL, arguments=arguments))
     sink.page(plan_lines(planned), [checks], as_document(planned) | as_document(found))
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
@@ -94,7 +99,11 @@ def start(
     rollout: Rollout = Rollout(),
     context: ContextOption = None,
 ) -> None:
-    """Upgrade a canary and watch it, then the other nodes zone by zone. Exits 1 if that stops or goes back."""
+    """Start a rolling upgrade.
+
+    Upgrades and monitors a canary, then upgrades the other nodes zone by zone. Exits 1 if the upgrade stops or rolls
+    back.
+    """
     arguments = rollout.arguments(release)
     with upgrade_client(context) as client, awaiting_rollback(context, client, release):
         run_job(client, sink, ROLL, arguments, flags)

@@ -29,12 +29,12 @@ NUMBER_MAX = 2**32 - 1
 def status(
     sink: Output,
     number: Annotated[
-        int, typer.Argument(min=0, max=NUMBER_MAX, help="An upgrade of the history; 0 is the newest.")
+        int, typer.Argument(min=0, max=NUMBER_MAX, help="Upgrade number from the history; 0 is the latest.")
     ] = 0,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Show how the upgrade stands, what each node runs, and what to do next."""
+    """Show upgrade progress, each node's release and the next step."""
     ask = partial(upgrade_status, number=number)
 
     def show(found: upgrades_pb2.UpgradeStatus) -> None:
@@ -52,14 +52,14 @@ def status(
     last = None
     for found in answers:
         if isinstance(found, DwError):
-            sink.note(f"not up to date, trying other nodes: {found.message}")
+            sink.note(f"status is stale, trying other nodes: {found.message}")
         elif last != (last := (*page.status_lines(found), page.nodes_table(found))):
             show(found)
 
 
 @app.command(epilog="Example: dwctl upgrade pause")
 def pause(sink: Output, context: ContextOption = None) -> None:
-    """Hold the upgrade or the rollback where it is. Nodes of both releases go on serving."""
+    """Pause the upgrade or rollback. Nodes on both releases keep serving."""
     with upgrade_client(context) as client:
         job = client.change(client.upgrades.PauseUpgrade, client.upgrades_pb.PauseUpgradeRequest())
     sink.value(as_document(job), f"{job.job} is {job.state}")
@@ -68,13 +68,13 @@ def pause(sink: Output, context: ContextOption = None) -> None:
 
 @app.command(epilog="Example: dwctl upgrade resume")
 def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -> None:
-    """Go on with an upgrade or a rollback that is paused or has stopped, whoever started it."""
+    """Resume a paused or stopped upgrade or rollback. It does not matter who started it."""
     with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
         request = client.upgrades_pb.ResumeUpgradeRequest()
         job = client.change(client.upgrades.ResumeUpgrade, request, seconds=plan_seconds(ROLL))
         if not wait:
             sink.value(as_document(job), job.job)
-            sink.note("it goes on by itself; see `dwctl upgrade status`")
+            sink.note("the job continues in the background; see `dwctl upgrade status`")
             return
         concluded(follow_job(client, sink, job.job), sink, returned if job.kind == ROLLBACK else None)
 
@@ -83,12 +83,13 @@ def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -
 def rollback(
     sink: Output,
     flags: JobFlags,
-    force: Annotated[bool, typer.Option("--force", help="Go on although the cluster is not whole.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Continue even if the cluster is degraded.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Bring the earlier release back, with all data that was written meanwhile.
+    """Roll back to the previous release, keeping all data written since.
 
-    After finalising, that works only if every migration can be undone. The plan says so before anything is asked.
+    After finalizing, a rollback is possible only if every migration is reversible. The plan shows this before you
+    confirm.
     """
     with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
         run_job(client, sink, ROLLBACK, {}, replace(flags, force=force), more=returned)
@@ -99,14 +100,15 @@ def finalize(
     sink: Output,
     flags: JobFlags,
     rows_per_second: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="The pace of migrations beside the clients.")
+        int | None,
+        typer.Option(min=1, metavar="N", help="Rate limit for migrations, which run alongside client traffic."),
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Do not try the migrations on copies first.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Skip testing the migrations on copies.")] = False,
     context: ContextOption = None,
 ) -> None:
-    """Keep the new release: run its migrations and turn its features on. Earlier daemons can no longer start.
+    """Finalize the upgrade: run its migrations and enable its features. Older releases can no longer start.
 
-    The plan says what a rollback can still do afterwards.
+    The plan shows whether a rollback is still possible afterwards.
     """
     arguments = {"rows_per_second": str(rows_per_second)} if rows_per_second else {}
     with upgrade_client(context) as client:
@@ -115,7 +117,7 @@ def finalize(
 
 @app.command(epilog="Example: dwctl upgrade history")
 def history(sink: Output, context: ContextOption = None) -> None:
-    """List the upgrades of this cluster, the newest first."""
+    """List this cluster's upgrades, newest first."""
     with upgrade_client(context) as client:
         found = client.ask(client.upgrades.ListUpgrades, client.upgrades_pb.ListUpgradesRequest())
     sink.table(page.history_table(found.upgrades), as_document(found))

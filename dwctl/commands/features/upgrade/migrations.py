@@ -27,11 +27,14 @@ REHEARSE_SECONDS = 6 * 3600.0
 def migrations(
     sink: Output,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Also try the pending ones on copies; exit 1 if one fails.")
+        bool, typer.Option("--dry-run", help="Also test pending migrations on copies; exit 1 if one fails.")
     ] = False,
     context: ContextOption = None,
 ) -> None:
-    """List the migrations that the answering node knows, how far each is, and whether it can be undone."""
+    """List migrations with their progress and whether they are reversible.
+
+    The list comes from the node that responds.
+    """
     tried = None
     with upgrade_client(context) as client:
         found = client.ask(
@@ -40,7 +43,7 @@ def migrations(
         if dry_run:
             request = client.upgrades_pb.RehearseMigrationsRequest()
             tried = client.ask(client.upgrades.RehearseMigrations, request, seconds=REHEARSE_SECONDS)
-    lines = [f"as release {found.release} knows them; the active version is {found.active_version}"]
+    lines = [f"migrations known to release {found.release}; the active version is {found.active_version}"]
     lines += (
         f"migration {one.number} cannot be undone: {one.irreversible}" for one in found.migrations if one.irreversible
     )
@@ -51,16 +54,19 @@ def migrations(
         [*lines, _outcome(tried)], [_table(found.migrations)], as_document(found) | {"rehearsal": as_document(tried)}
     )
     if tried.faults:
-        message = "\n  ".join(["finalising would fail:", *tried.faults])
-        raise DwError("migration.rehearsal_failed", message, hint="nothing was changed; do not finalise, and report it")
+        message = "\n  ".join(["finalizing would fail:", *tried.faults])
+        raise DwError(
+            "migration.rehearsal_failed", message, hint="nothing was changed; do not finalize, and report this problem"
+        )
 
 
 def _outcome(tried: upgrades_pb2.MigrationRehearsal) -> str:
     if not tried.groups:
-        return "dry run: no pending migration goes over rows, so there was nothing to try"
+        return "dry run: no pending migration processes rows, so there was nothing to test"
     return (
-        f"dry run: {tried.rows:,} rows in {counted(tried.groups, 'group')} took {format_duration(tried.seconds)} on "
-        f"copies; finalising takes about {format_duration(tried.estimated_seconds)}"
+        f"dry run: {tried.rows:,} rows in {counted(tried.groups, 'group')} took "
+        f"{format_duration(tried.seconds)} on copies; finalizing will take about "
+        f"{format_duration(tried.estimated_seconds)}"
     )
 
 

@@ -17,18 +17,23 @@ from dwctl.upgrades.discovery import upgrade_client
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import region_upgrades_pb2
 
-app = typer.Typer(no_args_is_help=True, help="Upgrade a federation region by region, and shift clients meanwhile.")
+app = typer.Typer(no_args_is_help=True, help="Upgrade a federation region by region, shifting client traffic.")
 KIND = "upgrade.regions"
 
 RegionsOption = Annotated[
-    list[str] | None, typer.Option("--region", help="Only these, in this order; default: all, and this one last.")
+    list[str] | None,
+    typer.Option("--region", help="Only these regions, in this order; default: all, with this region last."),
 ]
-HoldOption = Annotated[str, typer.Option(metavar="TIME", help="How long each weight is held on the SLOs; default: 5m.")]
+HoldOption = Annotated[
+    str, typer.Option(metavar="TIME", help="How long to monitor the SLOs at each traffic weight; default: 5m.")
+]
 GatesOption = Annotated[
-    str, typer.Option(metavar="WEIGHTS", help="The weights that need an approval, or none; default: 5,50.")
+    str, typer.Option(metavar="WEIGHTS", help="Traffic weights that require approval, or none; default: 5,50.")
 ]
 RegionRollout = Annotated[launch.Rollout, "soak", "on_failure", "auto_finalize", "waive", "drain"]
-InPlaceFlag = Annotated[bool, typer.Option("--force", help="Also upgrade a region whose clients no other can take.")]
+InPlaceFlag = Annotated[
+    bool, typer.Option("--force", help="Upgrade a region even if no other region can take its clients.")
+]
 
 
 @app.command(
@@ -45,7 +50,10 @@ def start(
     force: InPlaceFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Send each region's clients elsewhere, upgrade it, and bring them back by 5-10-25-50-75-100 %."""
+    """Start a region-by-region upgrade.
+
+    Moves each region's clients away, upgrades it, then restores its traffic in steps of 5, 10, 25, 50, 75 and 100%.
+    """
     arguments = rollout.arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
     with upgrade_client(context) as client:
         run_job(client, sink, KIND, arguments, replace(flags, force=force))
@@ -53,7 +61,7 @@ def start(
 
 @app.command(epilog="Example: dwctl upgrade regions status")
 def status(sink: Output, context: ContextOption = None) -> None:
-    """Show the stage and the weight of each region, and what the upgrade waits for."""
+    """Show each region's stage and traffic weight, and what the upgrade is waiting for."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
         found = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
@@ -72,24 +80,26 @@ def status(sink: Output, context: ContextOption = None) -> None:
 def approve(
     sink: Output,
     name: RegionArgument,
-    percent: Annotated[int, typer.Argument(min=1, max=100, help="The weight that it waits for.")],
+    percent: Annotated[int, typer.Argument(min=1, max=100, help="The traffic weight to approve, in percent.")],
     context: ContextOption = None,
 ) -> None:
-    """Let a region that was upgraded have the weight that it waits for."""
+    """Approve the next traffic weight for an upgraded region."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
         found = client.change(client.region_upgrades.ApproveRegionWeight, request)
-    sink.value(as_document(found), f"region {name} may get {percent} % of its clients")
+    sink.value(as_document(found), f"approved {percent} % of client traffic for region {name}")
 
 
 @app.command(epilog="Example: dwctl upgrade regions allow 1.2.0 --context us")
 def allow(
     sink: Output,
     release: launch.ReleaseArgument,
-    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Let it waive this check here.")] = None,
+    waive: Annotated[
+        list[str] | None, typer.Option(metavar="CHECK", help="Allow the other region to waive this check here.")
+    ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Let another region upgrade this one to a release, and steer its clients meanwhile."""
+    """Allow another region to upgrade this one and steer its traffic."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
         found = client.change(client.region_upgrades.AllowRegionUpgrade, request)
@@ -98,7 +108,10 @@ def allow(
 
 @app.command(epilog="Example: dwctl upgrade regions withdraw --context us")
 def withdraw(sink: Output, context: ContextOption = None) -> None:
-    """Take this region out of an upgrade of regions, and give it its full weight. That needs no other region."""
+    """Withdraw this region from a multi-region upgrade.
+
+    Restores its full traffic weight. Works without contacting other regions.
+    """
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
         found = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
@@ -107,22 +120,22 @@ def withdraw(sink: Output, context: ContextOption = None) -> None:
 
 def _job_lines(found: region_upgrades_pb2.RegionUpgrade) -> list[str]:
     if not found.target:
-        return ["no upgrade of regions was started here"]
+        return ["no multi-region upgrade was started from this region"]
     if not found.HasField("job"):
-        return [f"the upgrade of regions to {found.target} is over"]
+        return [f"the multi-region upgrade to {found.target} has ended"]
     job = found.job
-    lines = [f"upgrade of regions to {found.target}: {job.job}, {job.state}"]
-    return [*lines, *filter(None, [job.error or (job.blocker and f"waits for: {job.blocker}")])]
+    lines = [f"multi-region upgrade to {found.target}: {job.job}, {job.state}"]
+    return [*lines, *filter(None, [job.error or (job.blocker and f"waiting for: {job.blocker}")])]
 
 
 def _here(here: region_upgrades_pb2.RegionConsent) -> str:
     steered = f", steered by {here.steered_by}" if here.steered_by else ""
     allows = f"other regions may upgrade it to {here.allows}" if here.allows else "no other region may upgrade it"
     waiving = f", and waive {', '.join(here.waivable)}" if here.waivable else ""
-    return f"this region has a weight of {here.percent} %{steered}; {allows}{waiving}"
+    return f"this region has a traffic weight of {here.percent} %{steered}; {allows}{waiving}"
 
 
 def _row(leg: region_upgrades_pb2.RegionLeg) -> tuple[str, ...]:
     approved = ", ".join(f"{one.percent} % by {one.by}" for one in leg.approvals)
-    notes = (f"{leg.awaits} % needs an approval" if leg.awaits else "", leg.reason, "in place" if leg.in_place else "")
+    notes = (f"{leg.awaits} % needs approval" if leg.awaits else "", leg.reason, "in place" if leg.in_place else "")
     return leg.region, leg.stage, f"{leg.percent} %", approved, "; ".join(filter(None, notes))

@@ -18,12 +18,12 @@ from dwd.base.escaping import shell_word
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
 from dwd.base.units import first_few
 
-app = typer.Typer(no_args_is_help=True, help="The nodes' own scans for vulnerabilities, and the offline database.")
+app = typer.Typer(no_args_is_help=True, help="View node vulnerability scans, and build the offline advisory database.")
 
 
 @app.command(epilog="Example: dwctl security advisories status")
 def status(sink: Output, context: ContextOption = None) -> None:
-    """Show what each node found when it last scanned itself. Exits as `dwctl security scan` does."""
+    """Show each node's latest self-scan. Exit codes are the same as for `dwctl security scan`."""
     with admin(context) as client:
         found = client.ask(client.advisories.ListScans, client.advisories_pb.ListScansRequest())
     columns = ("node", Column(name="verdict", is_state=True), "scanned", Column(name="sources", rank=1))
@@ -59,30 +59,32 @@ def status(sink: Output, context: ContextOption = None) -> None:
     for remark, nodes in remarks.items():
         sink.note(f"{first_few(nodes)}: {remark}")
     if not all(one.configured for one in found.scans):
-        sink.note("next: `dwctl security scan --nodes` scans what they run from this machine")
+        sink.note("next: run `dwctl security scan --nodes` to scan the nodes' software from this machine")
     exit_by([one.verdict for one in found.scans])
 
 
 @app.command(epilog="Example: dwctl security advisories keygen advisories.key")
-def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Where to write it.")]) -> None:
-    """Write a key that signs databases, and print its public key. This needs no cluster."""
+def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file for the key.")]) -> None:
+    """Generate a database signing key, and print its public key. No cluster is needed."""
     from dwd.features.vulnerabilities.database_builder import write_key
 
     public = write_key(file)
-    sink.note(f"keep {file} where databases are built; scans need only the public key")
+    sink.note(f"keep {file} on the machine that builds databases; scans need only the public key")
     sink.value({"key": str(file), "public_key": public}, public)
 
 
 @app.command(epilog="Example: dwctl security advisories build all.zip advisories.db --key advisories.key")
 def build(
     sink: Output,
-    dump: Annotated[Path, typer.Argument(help=f"A zip or a folder of OSV's records, such as {OSV_DUMP_URL}")],
+    dump: Annotated[Path, typer.Argument(help=f"A zip file or directory of OSV records, such as {OSV_DUMP_URL}")],
     database: Annotated[Path, typer.Argument(help="The file to write.")],
-    key: Annotated[Path, typer.Option(help="The key that `dwctl security advisories keygen` wrote.")],
-    nvd: Annotated[bool, typer.Option(help="Ask NVD about native libraries, which OSV's dump lacks.")] = True,
+    key: Annotated[Path, typer.Option(help="The signing key from `dwctl security advisories keygen`.")],
+    nvd: Annotated[
+        bool, typer.Option(help="Query NVD for native libraries, which the OSV dump does not cover.")
+    ] = True,
     nvd_url: NvdOption = NVD_URL,
 ) -> None:
-    """Build and sign a database, for scans without the Internet. This needs no cluster."""
+    """Build and sign an advisory database for offline scans. No cluster is needed."""
     import asyncio
 
     from dwctl.credentials import now_unix_ms
@@ -92,7 +94,7 @@ def build(
 
     source = Nvd(nvd_url, RetryPolicy()) if nvd else None
     with sink.steps() as step:
-        step("reading the dump" + ", then asking NVD, which may take minutes" * nvd)
+        step("reading the dump" + ", then querying NVD, which may take minutes" * nvd)
         built = asyncio.run(database_builder.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
     text = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
     sink.value({"database": str(database), **asdict(built)}, text)

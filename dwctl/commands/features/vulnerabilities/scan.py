@@ -14,10 +14,10 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.formats.advisories import DATABASE_DAYS_MAX, NVD_URL, OSV_URL, Severity
 
 app = typer.Typer()
-NvdOption = Annotated[str, typer.Option("--nvd-url", metavar="URL", help="A mirror of NVD's API.")]
+NvdOption = Annotated[str, typer.Option("--nvd-url", metavar="URL", help="URL of an NVD API mirror.")]
 NO_SOURCE = (
-    "without the Internet, give a signed database: --db FILE --public-key HEX; "
-    "`dwctl security advisories build --help` says how to make one"
+    "without Internet access, pass a signed database with --db FILE --public-key HEX; to build one, see "
+    "`dwctl security advisories build --help`"
 )
 
 
@@ -27,40 +27,44 @@ NO_SOURCE = (
 def scan(
     sink: Output,
     lock: Annotated[
-        list[Path] | None, typer.Option(metavar="FILE", help="Also scan the pins of this file; repeatable.")
+        list[Path] | None, typer.Option(metavar="FILE", help="Also scan this lock file; repeatable.")
     ] = None,
-    installed: Annotated[bool, typer.Option(help="Scan the packages beside dwctl, and the libraries in them.")] = True,
-    system: Annotated[bool, typer.Option(help="With those, scan Python and the libraries it is linked to.")] = True,
-    nodes: Annotated[bool, typer.Option("--nodes", help="Scan what the cluster's nodes run instead.")] = False,
+    installed: Annotated[bool, typer.Option(help="Scan dwctl's installed packages and their libraries.")] = True,
+    system: Annotated[bool, typer.Option(help="With --installed, also scan Python and its libraries.")] = True,
+    nodes: Annotated[bool, typer.Option("--nodes", help="Scan the software on the cluster's nodes instead.")] = False,
     db: Annotated[
-        Path | None, typer.Option(envvar="DWCTL_ADVISORIES", help="Use this signed database, and call nobody.")
+        Path | None, typer.Option(envvar="DWCTL_ADVISORIES", help="Use this signed database instead of online sources.")
     ] = None,
     public_key: Annotated[
-        str, typer.Option(envvar="DWCTL_ADVISORIES_KEY", metavar="HEX", help="The key that must have signed it.")
+        str, typer.Option(envvar="DWCTL_ADVISORIES_KEY", metavar="HEX", help="The public key of the database's signer.")
     ] = "",
-    max_age: Annotated[int, typer.Option(min=0, metavar="DAYS", help="An older one is stale.")] = DATABASE_DAYS_MAX,
-    pip_audit: Annotated[str, typer.Option(metavar="PROGRAM", help="What asks OSV without a database.")] = "pip-audit",
-    osv_url: Annotated[str, typer.Option(metavar="URL", help="A mirror of OSV's API.")] = OSV_URL,
+    max_age: Annotated[
+        int, typer.Option(min=0, metavar="DAYS", help="Treat a database older than this as stale.")
+    ] = DATABASE_DAYS_MAX,
+    pip_audit: Annotated[
+        str, typer.Option(metavar="PROGRAM", help="The program that queries OSV when no database is used.")
+    ] = "pip-audit",
+    osv_url: Annotated[str, typer.Option(metavar="URL", help="URL of an OSV API mirror.")] = OSV_URL,
     nvd_url: NvdOption = NVD_URL,
-    fail_on: Annotated[Severity, typer.Option(help="Fail from this severity on; unrated is high.")] = Severity.HIGH,
+    fail_on: Annotated[
+        Severity, typer.Option(help="Fail on findings of this severity or higher. Unrated findings count as high.")
+    ] = Severity.HIGH,
     ignore: Annotated[Path | None, typer.Option(help="A file of findings to ignore, with reasons and dates.")] = None,
     against: Annotated[Path | None, typer.Option(help="Compare with this .json report, not the last scan.")] = None,
     out: Annotated[
         list[Path] | None,
-        typer.Option(
-            metavar="FILE", help="Write a .json, .sarif or .html report, or an SBOM as .cdx.json; repeatable."
-        ),
+        typer.Option(metavar="FILE", help="Write a .json, .sarif or .html report, or a .cdx.json SBOM; repeatable."),
     ] = None,
     context: ContextOption = None,
 ) -> None:
-    """Look for known vulnerabilities in dependencies. Exits with 1 if a finding fails, with 5 if that is unknown."""
+    """Scan dependencies for known vulnerabilities. Exits 1 on a failing finding, or 5 if the result is unknown."""
     from dwctl.commands.features.vulnerabilities import scanner
     from dwd.features.vulnerabilities.inputs import Offline
     from dwd.features.vulnerabilities.online.lookup import Online
 
     locks = lock or []
     if not (nodes or installed or locks):
-        raise InvalidArgument("advisories.nothing", "there is nothing to scan", hint="give --lock FILE or --nodes")
+        raise InvalidArgument("advisories.nothing", "nothing to scan", hint="pass --lock FILE or --nodes")
     order = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
     target = scanner.pinned(locks)
     if nodes:
@@ -72,7 +76,7 @@ def scan(
     offline = Offline(path=db, public_key=public_key, days_max=max_age) if db else None
     with sink.steps() as step:
         if not offline:
-            step("asking OSV, the package index and NVD, which may take minutes")
+            step("querying OSV, the package index and NVD, which may take minutes")
         found = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), order)
     scanner.show(found, order, sink)
     if not offline and len(found.doubts) > len(target.gaps):

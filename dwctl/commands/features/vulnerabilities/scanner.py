@@ -129,12 +129,12 @@ def _remarks(found: Scan, ordered: ScanOptions) -> Iterator[str]:
     yield from found.notes
     locked = {one.name for one in found.components if not one.cpe and one.places != (inventory.INSTALLED,)}
     if other := [one for one in found.components if one.name in locked and one.places == (inventory.INSTALLED,)]:
-        yield f"installed, but not what is locked: {first_few(other)}"
+        yield f"installed version differs from the lock file: {first_few(other)}"
     if new := [one.id for one in found.findings if one.is_new]:
         yield f"new since the last scan: {first_few(new)}"
     if found.gone:
-        yield f"gone since the last scan: {first_few(one.id for one in found.gone)}"
-    yield from (f"doubt: {one}" for one in found.doubts)
+        yield f"no longer found since the last scan: {first_few(one.id for one in found.gone)}"
+    yield from (f"incomplete scan: {one}" for one in found.doubts)
     if ordered.out:
         yield f"wrote {first_few(ordered.out)}"
 
@@ -150,7 +150,7 @@ def _form(path: Path) -> Callable[[Scan, Target], bytes]:
         if path.name.lower().endswith(ending):
             return form
     raise InvalidArgument(
-        "advisories.format", f"the name of a report ends in {', '.join(forms)}", hint="rename the file"
+        "advisories.format", f"the report file name must end in one of {', '.join(forms)}", hint="rename the file"
     )
 
 
@@ -164,8 +164,8 @@ def _report(path: Path) -> Scan:
     try:
         return from_json(Scan, text_of(path).encode())
     except Corrupt:
-        hint = "give a file that `dwctl security scan --out NAME.json` wrote"
-        raise InvalidArgument("advisories.file", f"{path} is no report of a scan", hint=hint) from None
+        hint = "pass a file written by `dwctl security scan --out NAME.json`"
+        raise InvalidArgument("advisories.file", f"{path} is not a valid scan report", hint=hint) from None
 
 
 def _kept_at(target: Target) -> Path:
