@@ -24,7 +24,7 @@ def _is_profile(name: str) -> bool:
     return True
 
 
-_PROFILE = Rule(name="profile", allowed="the name of a profile, like rs-4-2, replica-3 or auto", holds=_is_profile)
+_PROFILE = Rule(name="profile", allowed="a profile name, such as rs-4-2, replica-3 or auto", holds=_is_profile)
 
 
 class SignatureV2(Enum):
@@ -49,121 +49,153 @@ class S3(Section):
     """The S3 API."""
 
     region: str = Field(
-        default="us-east-1", pattern=r"^[a-z0-9-]{1,32}$", description="The region name that clients sign for."
+        default="us-east-1", pattern=r"^[a-z0-9-]{1,32}$", description="Region name that clients use to sign requests."
     )
     domain: str = Field(
         default="",
         pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",
-        description="Suffix for virtual-host style requests (bucket.DOMAIN); empty: path style only.",
+        description="Domain for virtual-hosted-style requests (bucket.DOMAIN). Empty: path-style only.",
     )
     default_profile: Annotated[str, TextRules((_PROFILE,))] = Field(
         default="auto",
-        description="How new buckets store objects: rs-4-2 (4 data and 2 parity fragments), replica-3, or auto, which "
-        "picks by the number of nodes.",
+        description=(
+            "Storage profile for new buckets: rs-4-2 (4 data and 2 parity fragments), replica-3, or auto, which "
+            "chooses by the number of nodes."
+        ),
     )
     inline_bytes_max: Size = Field(
         default=limits.INLINE_BYTES_DEFAULT,
         ge=0,
         le=limits.INLINE_BYTES_MAX,
-        description="Objects up to this size live in the metadata instead of in blocks: one round instead of two.",
+        description=(
+            "Objects up to this size are stored inline in the metadata instead of in blocks, which saves one of "
+            "two round trips."
+        ),
     )
     bundled_bytes_max: Size = Field(
         default=limits.BUNDLED_BYTES_MAX,
         ge=0,
         le=limits.BUNDLED_BYTES_MAX,
-        description="Objects up to this size that arrive together share a block, which is written and synced once. "
-        "0 gives each object blocks of its own.",
+        description=(
+            "Objects up to this size that arrive together share a block, which is written and synced once. 0 "
+            "stores each object in its own blocks."
+        ),
     )
     requests_max: int = Field(
         default=512,
         ge=1,
         le=100_000,
-        description="Requests in progress. Half as many wait up to a second; more are told to slow down (503).",
+        description=(
+            "Maximum number of concurrent requests. Half as many can queue for up to a second; further requests "
+            "get 503 SlowDown."
+        ),
     )
     bucket_log_seconds: float = Field(
         default=60.0,
         ge=1,
         le=3_600,
-        description="How long a node gathers lines of a bucket's access log for one object. A crash loses them.",
+        description=(
+            "How long a node buffers a bucket's access log lines before it writes them as one object. A crash "
+            "loses the buffered lines."
+        ),
     )
     requests_per_second: float = Field(
         default=0.0,
         ge=0.0,
         le=1_000_000.0,
-        description="What one user may ask of this node in the long run; more are told to slow down (503). Unsigned "
-        "requests and upload forms count by address. 0: no limit.",
+        description=(
+            "Sustained request rate per user on this node; excess requests get 503 SlowDown. Unsigned requests "
+            "and form uploads are counted per address. 0: no limit."
+        ),
     )
-    burst: int = Field(default=1_000, ge=1, le=1_000_000, description="What one user may ask at once, after a pause.")
+    burst: int = Field(
+        default=1_000, ge=1, le=1_000_000, description="Maximum burst of requests per user after an idle period."
+    )
     customer_keys_over_http: bool = Field(
         default=False,
-        description="Accept keys of customers (SSE-C) without TLS: where something in front of the gateway does it.",
+        description=(
+            "Accept customer-provided keys (SSE-C) without TLS. Use this when a proxy in front of the gateway "
+            "terminates TLS."
+        ),
     )
     signature_v2: Annotated[SignatureV2, BeforeValidator(_from_boolean)] = Field(
         default=SignatureV2.AUTO,
-        description="Accept presigned URLs and upload forms of Signature Version 2, which boto3 and aws-cli 1 make by "
-        "default. It uses SHA-1 and does not limit a URL's life. auto: accepted, except in FIPS mode and for buckets "
-        "under a compliance framework. true: accepted there too. false: never accepted.",
+        description=(
+            "Accept Signature Version 2 presigned URLs and form uploads, which boto3 and aws-cli 1 create by "
+            "default. Version 2 uses SHA-1 and does not limit a URL's lifetime. auto: accept, except in FIPS mode "
+            "and for buckets under a compliance framework. true: always accept. false: never accept."
+        ),
     )
     header_line_bytes_max: Size = Field(
-        default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Longest header line of a request."
+        default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Maximum length of a request header line."
     )
 
 
 class Gateway(Section):
-    """Processes that serve S3 beside the daemon, for machines with many cores."""
+    """Worker processes that serve S3 alongside the daemon, for machines with many cores."""
 
     workers: int = Field(
         default=0,
         ge=0,
         le=64,
-        description="How many there are. 0: the daemon serves S3 itself, which is best up to two cores. They share "
-        "the limits on S3 connections and requests in progress equally.",
+        description=(
+            "Number of worker processes. 0: the daemon serves S3 itself, which is best with up to two cores. The "
+            "limits on S3 connections and concurrent requests are divided equally among workers."
+        ),
     )
     worker_bytes_max: Size = Field(
         default=2 * GIB,
         ge=32 * MIB,
         le=1_024 * GIB,
-        description="A worker that holds more memory is drained and replaced.",
+        description="A worker that uses more memory than this is drained and replaced.",
     )
     worker_silence_seconds: int = Field(
-        default=15, ge=4, le=600, description="A worker that does not answer for so long is killed and replaced."
+        default=15, ge=4, le=600, description="A worker that does not respond for this long is killed and replaced."
     )
 
 
 class Rest(Section):
-    """The REST API, /api/v1 of the admin listener. Callers show tokens: `dwctl token create`."""
+    """The REST API, at /api/v1 on the admin listener. Clients authenticate with tokens from `dwctl token create`."""
 
     tls_proxy: bool = Field(
         default=False,
-        description="Take tokens over plain HTTP from other machines too: where something in front of this listener "
-        "does TLS. Without it they are refused, for others on the way could read them.",
+        description=(
+            "Accept tokens over plain HTTP from other machines. Use this when a proxy in front of this listener "
+            "terminates TLS. Otherwise such tokens are rejected, because they could be intercepted."
+        ),
     )
     public_bucket_metrics: bool = Field(
         default=False,
-        description="Serve the metrics by bucket to other machines too. /metrics needs no token, so whoever reaches "
-        "this listener then learns the names of the busiest buckets.",
+        description=(
+            "Serve per-bucket metrics to other machines too. /metrics requires no token, so anyone who can reach "
+            "this listener can then see the names of the busiest buckets."
+        ),
     )
     requests_max: int = Field(
-        default=128, ge=1, le=100_000, description="Requests in progress; more are told to come again later (503)."
+        default=128, ge=1, le=100_000, description="Maximum number of concurrent requests; further requests get 503."
     )
     requests_per_second: float = Field(
-        default=500.0, gt=0.0, le=1_000_000.0, description="Of one token in the long run; past it 429."
+        default=500.0, gt=0.0, le=1_000_000.0, description="Sustained request rate per token; excess requests get 429."
     )
-    burst: int = Field(default=1_000, ge=1, le=1_000_000, description="Of one token at once, after a pause.")
+    burst: int = Field(
+        default=1_000, ge=1, le=1_000_000, description="Maximum burst of requests per token after an idle period."
+    )
 
 
 class Console(Section):
-    """The web console, /ui of the admin listener. `dwctl console` prints a link that signs you in."""
+    """The web console, at /ui on the admin listener. `dwctl console` prints a sign-in link."""
 
-    enabled: bool = Field(default=True, description="Whether this node serves it.")
+    enabled: bool = Field(default=True, description="Whether this node serves the console.")
     url: str = Field(
         default="",
         pattern=r"^(https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?)?$",
-        description="Where browsers reach this node, like https://n1.example.org, when that is not [listen] admin.",
+        description=(
+            "URL at which browsers reach this node, such as https://n1.example.org, if it differs from [listen] admin."
+        ),
     )
     idle_minutes: int = Field(
         default=30,
         ge=1,
         le=1_440,
-        description="A session ends when no page was opened and no button pressed for so long, and after a day anyway.",
+        description="A session expires after this long without a page load or a click, and always after one day.",
     )

@@ -47,18 +47,21 @@ TYPICAL_SECONDS = 0.25
 """How long a look at all devices is believed."""
 
 _OPENED = metrics.counter(
-    "dwd.blocks.breaker.opened", "Times a device's circuit breaker opened", "{time}", needed_by=Audience.ON_CALL
+    "dwd.blocks.breaker.opened",
+    "Number of times a device's circuit breaker opened",
+    "{time}",
+    needed_by=Audience.ON_CALL,
 )
 _BREAKERS = metrics.gauge(
     "dwd.blocks.breaker.state",
-    "Circuit breaker of a device, as this node sees it: 0 closed, 1 half-open, 2 open",
+    "State of a device's circuit breaker on this node: 0 closed, 1 half-open, 2 open",
     "1",
     labels=("device",),
     needed_by=Audience.ON_CALL,
 )
 _SLUGGISH = metrics.gauge(
     "dwd.blocks.device.sluggish",
-    "1: this node reads around a device that answers slowly",
+    "1 if this node avoids reading from the device because it is slow",
     "1",
     labels=("device",),
     needed_by=Audience.ON_CALL,

@@ -42,5 +42,5 @@ def cut_member(bundle: bytes, member: BundleMember) -> memoryview:
     """Returns the verified bytes of a member. Raises Corrupt."""
     view = memoryview(bundle)[member.start : member.start + member.length]
     if crc32c(view) != member.crc32c:
-        raise Corrupt("blocks.block_checksum", f"member {member.block.hex()} of a bundle fails its checksum")
+        raise Corrupt("blocks.block_checksum", f"checksum mismatch in bundle member {member.block.hex()}")
     return view

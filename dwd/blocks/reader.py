@@ -41,7 +41,7 @@ KNOWN_DOWN = "known_down"
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
-    "Reads that needed other fragments than the first choice",
+    "Reads that had to use fragments other than the preferred ones",
     "1",
     needed_by=Audience.ON_CALL,
 )
@@ -51,7 +51,7 @@ def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
     """Returns each fragment's device according to the row. Raises Unavailable if the layout is not known here."""
     layout = topology.layout_of(block.layout_epoch)
     if layout is None:
-        raise Unavailable("blocks.layout_unknown", f"layout {block.layout_epoch} is not known here")
+        raise Unavailable("blocks.layout_unknown", f"this node does not have layout {block.layout_epoch}")
     where = dict(enumerate(layout.places(block.block, parse_scheme(block.profile).fragments)))
     for handoff in block.handoffs:
         where[handoff.index] = handoff.device
@@ -108,7 +108,9 @@ class BlockReader:
                     self.reports.add(block, owner, suspect, "wrong")
                 return views
             suspects.extend(index for index in gathering.used if index not in suspects)
-        raise Corrupt("blocks.block_checksum", f"block {block.block.hex()} fails its checksum", block=block.block.hex())
+        raise Corrupt(
+            "blocks.block_checksum", f"checksum mismatch in block {block.block.hex()}", block=block.block.hex()
+        )
 
     async def _know_layout(self, block: StoredBlock, deadline: float) -> None:
         """Waits briefly for a layout that a row names but the local control state lacks so far."""
@@ -259,7 +261,7 @@ class _BlockRead:
             raise self._hopeless()
         now = self.reader.clock.monotonic()
         if now >= deadline:
-            raise DeadlineExceeded("blocks.deadline", "the block could not be read in time")
+            raise DeadlineExceeded("blocks.deadline", "timed out reading the block")
         asked = self._active.requests.values()
         hedge_at = min((r.slow_at for r in asked if r.slow_at > self._judged_at), default=deadline)
         await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
@@ -298,7 +300,7 @@ class _BlockRead:
             self.reader.latencies.gave_up(request.device)
         else:
             self.reader.latencies.failed(request.device)
-        self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment is not of this block"))
+        self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment does not belong to this block"))
         return False
 
     def _widen(self, deadline: float, *, slow: int) -> None:
@@ -362,8 +364,10 @@ class _BlockRead:
         up = sum(device not in views or views[device].health is DeviceHealth.UP for device in self._where.values())
         return kind(
             "blocks.unreadable",
-            f"block {self.block.block.hex()}: {len(self._got)} of {self.profile.data} fragments can be had "
-            f"({', '.join(sorted(kinds)) or 'no device answers'})",
+            (
+                f"block {self.block.block.hex()}: only {len(self._got)} of {self.profile.data} required fragments "
+                f"are available ({', '.join(sorted(kinds)) or 'no device responds'})"
+            ),
             block=self.block.block.hex(),
             known_down=up < self.profile.data,
         )

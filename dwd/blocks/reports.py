@@ -17,13 +17,13 @@ REPORTS_MAX = 10_000
 
 _DROPPED = metrics.counter(
     "dwd.blocks.reports.dropped",
-    "Bad fragments noticed but not noted: too many",
+    "Bad fragment reports dropped because there were too many",
     "{block}",
     needed_by=Audience.DEVELOPERS,
 )
 _BAD = metrics.counter(
     "dwd.blocks.bad_fragments",
-    "Fragments found missing or wrong while reading",
+    "Fragments found missing or corrupt during reads",
     "{fragment}",
     labels=("cause",),
     needed_by=Audience.ON_CALL,

@@ -83,7 +83,7 @@ class ErasureBlockStore:
         self.reports = Reports()
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
-        self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="blocks being repaired or stored anew")
+        self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="blocks being repaired or re-encoded")
         self._hide = self.latencies.show()
         self._topology, self._clock, self._rng, self._fragments = topology, clock, rng, fragments
         self._options, self._tiers = options or StoreOptions(), depots
@@ -152,7 +152,7 @@ class ErasureBlockStore:
         exactly: bool = False,
     ) -> StoredBlock:
         if not 0 < len(data) <= PACKED_BLOCK_BYTES_MAX:
-            raise InvalidArgument("blocks.block_size", f"a block of {len(data)} bytes")
+            raise InvalidArgument("blocks.block_size", f"invalid block size: {len(data)} bytes")
         refusers: dict[DeviceId, WriteFault] = {}
         goals = (goal, Goal.NONE) if fall_back and goal is not Goal.NONE else (goal,)
         ways = (
@@ -211,18 +211,20 @@ class ErasureBlockStore:
             reason = refused.value if refused is not None else self._writer.why_not(device.device)
             if reason and device.device in known:
                 why[device.device] = reason
-        named = [f"device {hex_id(d)} of node {hex_id(known[d].node)} {why[d]}" for d in list(why)[:REFUSERS_SHOWN]]
+        named = [f"device {hex_id(d)} on node {hex_id(known[d].node)} {why[d]}" for d in list(why)[:REFUSERS_SHOWN]]
         more = f" and {len(why) - REFUSERS_SHOWN} more" if len(why) > REFUSERS_SHOWN else ""
         lacking = shortfall(wanted, self.domains())
         reasons = "; ".join([*([lacking] if lacking else []), *named]) + more
-        besides = "" if goal is Goal.NONE else f", and that of a {goal},"
+        besides = "" if goal is Goal.NONE else f" and the loss of a {goal}"
         message = (
-            f"a block of {wanted.scheme} would not survive {wanted.losses_survived} losses{besides} now: "
-            f"{reasons or 'too few devices take data'}"
+            f"a {wanted.scheme} block written now would not survive {wanted.losses_survived} losses{besides}: "
+            f"{reasons or 'too few devices accept data'}"
         )
         if WriteFault.FULL.value in why.values():
-            return NoSpace("blocks.no_space", message, hint="delete something or add capacity: see `dwctl device list`")
-        return Busy(NO_PLACEMENT, message, hint="bring devices back, or use a profile that needs fewer")
+            return NoSpace("blocks.no_space", message, hint="delete data or add capacity; see `dwctl device list`")
+        return Busy(
+            NO_PLACEMENT, message, hint="bring the devices back online, or use a profile that needs fewer devices"
+        )
 
     def choice(self, policy: Policy) -> Choice:
         """What the policy means now: on the devices of the layout."""
@@ -307,7 +309,9 @@ class ErasureBlockStore:
 
     def _tier_of(self, block: StoredBlock) -> TierStore:
         if self._tiers is None:
-            raise Unavailable(AWAY, f"{block.profile}, where block {block.block.hex()} is kept, is out of reach here")
+            raise Unavailable(
+                AWAY, f"block {block.block.hex()} is stored in {block.profile}, which is not accessible from here"
+            )
         return self._tiers
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:

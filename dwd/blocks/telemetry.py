@@ -4,7 +4,7 @@ from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 WRITE_SECONDS = histogram(
     "dwd.blocks.write.duration",
-    "Time until a block is durable everywhere",
+    "Time until a block is durable on all its devices",
     "s",
     labels=("scheme",),
     needed_by=Audience.ON_CALL,
@@ -12,7 +12,7 @@ WRITE_SECONDS = histogram(
 READ_SECONDS = histogram(
     "dwd.blocks.read.duration", "Time to read from a block", "s", labels=("scheme",), needed_by=Audience.ON_CALL
 )
-WRITTEN = counter("dwd.blocks.written", "Bytes of blocks written, before coding", "By", needed_by=Audience.PLANNERS)
+WRITTEN = counter("dwd.blocks.written", "Block bytes written, before erasure coding", "By", needed_by=Audience.PLANNERS)
 READ = counter("dwd.blocks.read", "Bytes read from blocks", "By", needed_by=Audience.PLANNERS)
 ERRORS = counter(
     "dwd.blocks.errors",
@@ -23,7 +23,7 @@ ERRORS = counter(
 )
 STOOD_IN = counter(
     "dwd.blocks.writes.fallback",
-    "Blocks written with another profile than wanted, too few devices being up",
+    "Blocks written with a fallback profile because too few devices were up",
     "{block}",
     labels=("wanted", "scheme"),
     needed_by=Audience.ON_CALL,

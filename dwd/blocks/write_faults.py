@@ -22,8 +22,8 @@ class WriteFault(Enum):
     """How a device failed a write. The value completes a sentence about the device."""
 
     FULL = "is full"
-    SILENT = "does not answer in time"
-    FAILED = "fails requests"
+    SILENT = "is timing out"
+    FAILED = "is failing requests"
 
 
 HOLDS_SECONDS: Mapping[WriteFault, float] = {WriteFault.FULL: 2.0, WriteFault.SILENT: 5.0, WriteFault.FAILED: 1.0}

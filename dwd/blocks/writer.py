@@ -55,7 +55,7 @@ NO_PLACEMENT = "blocks.no_placement"
 
 _HANDOFFS = metrics.counter(
     "dwd.blocks.handoffs",
-    "Fragments written to another device than their own",
+    "Fragments written to a handoff device instead of their assigned device",
     "{fragment}",
     needed_by=Audience.ON_CALL,
 )
@@ -65,7 +65,7 @@ class NoPlacement(Busy):
     """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
 
     def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
-        super().__init__(NO_PLACEMENT, f"no place for every fragment of a block of {scheme}")
+        super().__init__(NO_PLACEMENT, f"not enough devices for all fragments of a {scheme} block")
         self.refusers = refusers
 
 
@@ -135,9 +135,9 @@ class BlockWriter:
         """Returns why the device accepts no fragment, as the end of a sentence. It is empty if it accepts them."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
-            return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is given up"
+            return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is lost"
         if not view.writable:
-            return "takes nothing new (it drains or is read-only)"
+            return "is draining or read-only"
         fault = self.faults.of(device, changed_ms=view.changed_ms)
         if fault is not None:
             return fault.value

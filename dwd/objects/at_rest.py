@@ -84,11 +84,11 @@ class ObjectKeys:
         if row is None:
             raise NotFound(
                 "objects.no_such_named_key",
-                f"there is no key named {name[:64]!r}",
-                hint="`dwctl keyring list` shows the named keys",
+                f"named key {name[:64]!r} not found",
+                hint="run `dwctl keyring list` to list named keys",
             )
         if row.standing is not rows.Standing.ENABLED:
-            raise PermissionDenied("objects.named_key_disabled", f"the key named {name} is disabled")
+            raise PermissionDenied("objects.named_key_disabled", f"named key {name} is disabled")
         try:
             return self._named_keys.open(name, row.sealed_key)
         except VersionRefused as error:
@@ -96,7 +96,9 @@ class ObjectKeys:
 
 
 def keyring_behind() -> Unavailable:
-    return Unavailable("objects.keyring_behind", "this node has not got the newest keys yet", hint="try again soon")
+    return Unavailable(
+        "objects.keyring_behind", "this node has not received the latest keys yet", hint="retry in a few seconds"
+    )
 
 
 @lru_cache(maxsize=256)
@@ -118,7 +120,9 @@ def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
     """Returns the form that the control group stores. Raises InvalidArgument for what no bucket can ask for."""
     setting = _FOR_BUCKETS.get(encryption.mode)
     if setting is None:
-        raise InvalidArgument("objects.bucket_encryption", "a bucket cannot ask for keys of its clients")
+        raise InvalidArgument(
+            "objects.bucket_encryption", "customer-provided keys cannot be a bucket's default encryption"
+        )
     return rows.AtRest(compression=compression, encryption=setting, named_key=encryption.named_key)
 
 
@@ -179,7 +183,9 @@ class Protection:
         """The bucket as it is now, if what was stored still suits it. Raises Unavailable."""
         changed = now.at_rest.encryption is not self.row.at_rest.encryption and not self.asked
         if changed or (now.created, now.rules) != (self.row.created, self.row.rules):
-            raise Unavailable("objects.bucket_changing", f"bucket {now.name} was changed meanwhile", hint="try again")
+            raise Unavailable(
+                "objects.bucket_changing", f"bucket {now.name} was modified concurrently", hint="try again"
+            )
         return now
 
     def encryption(self) -> Encryption:
@@ -211,7 +217,7 @@ def protect(
         if not chosen.named_key:
             chosen = replace(chosen, named_key=row.at_rest.named_key)
         if not chosen.named_key:
-            raise InvalidArgument("objects.named_key_needed", "Name a key of this cluster for aws:kms.")
+            raise InvalidArgument("objects.named_key_needed", "aws:kms requires a named key of this cluster.")
         wrapping = keys.named(chosen.named_key)
     return Protection(
         keys=keys,
@@ -234,7 +240,7 @@ def packing_level(row: BucketRow, headers: ObjectHeaders) -> int:
 def customer_key(key: bytes) -> WrappingKey:
     """Raises InvalidArgument."""
     if len(key) != KEY_BYTES:
-        raise InvalidArgument("objects.customer_key_invalid", f"a customer's key has {KEY_BYTES} bytes")
+        raise InvalidArgument("objects.customer_key_invalid", f"a customer-provided key must be {KEY_BYTES} bytes")
     return WrappingKey(key)
 
 
@@ -308,7 +314,7 @@ class Unsealer:
 
     def _cipher(self, salt: bytes) -> AESGCM:
         if not self._data_key:
-            raise Corrupt("objects.sealing_differs", "an object and its blocks do not agree on whether they are sealed")
+            raise Corrupt("objects.sealing_differs", "the encryption state of an object does not match its blocks")
         found = self._ciphers.get(salt)
         if found is None:
             if len(self._ciphers) >= CIPHERS_MAX:

@@ -168,7 +168,7 @@ async def visit(
 def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:
     """Raises PermissionDenied if the request names another owner in that header."""
     if caller.facts.headers.get(header, row.owner) != row.owner:
-        raise PermissionDenied("objects.access_denied", f"bucket {row.name} has another owner than the caller expects")
+        raise PermissionDenied("objects.access_denied", f"the owner of bucket {row.name} is not the expected owner")
 
 
 async def bucket_for(

@@ -135,5 +135,5 @@ async def _require_users(context: Context, read: Policy, *, deadline: float) -> 
     for name in sorted(named):
         if not await is_user(context, name, deadline=deadline):
             raise malformed(
-                PolicyRule.PRINCIPAL, "Invalid principal in policy", hint="there is no such user", principal=name
+                PolicyRule.PRINCIPAL, "Invalid principal in policy", hint="specify an existing user", principal=name
             )

@@ -55,7 +55,7 @@ async def create_bucket(
     devices for it), NotFound objects.no_such_named_key; as `access_documents` does.
     """
     if not caller.user:
-        raise PermissionDenied("objects.access_denied", "sign the request to create buckets")
+        raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, caller.user, ownership, acl, deadline=deadline)
@@ -153,8 +153,8 @@ async def require_restored(context: Context, row: BucketRow, deadline: float) ->
     """Refuses the deletion of a bucket whose locked versions may still be restored. It is a `deletion.Hook`."""
     restores = context.restores.port
     if row.object_lock and restores and await restores.has_unplaced(row, deadline=deadline):
-        message = f"bucket {row.name} has object lock, and its restore has not finished"
-        hint = "finish that restore, or give it up by starting it again with --versions none"
+        message = f"bucket {row.name} has object lock enabled, and its restore has not finished"
+        hint = "finish the restore, or abandon it by starting it again with --versions none"
         raise Conflict("objects.bucket_not_empty", message, hint=hint)
 
 

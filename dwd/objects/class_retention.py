@@ -25,7 +25,7 @@ from dwd.objects.values import Caller, ObjectHeaders
 
 def changing(bucket: str) -> Unavailable:
     return Unavailable(
-        "objects.bucket_changing", f"the rules of bucket {bucket} were changed meanwhile", hint="try again"
+        "objects.bucket_changing", f"the rules of bucket {bucket} were modified concurrently", hint="try again"
     )
 
 
@@ -66,14 +66,14 @@ def require_deletable(classification: Classification, version: ObjectRow, now_un
     if hold := classification.hold_on(classes):
         raise PermissionDenied(
             "classification.held",
-            f"data of the class {hold.data_class} is on legal hold",
-            hint="an admin releases holds with `dwctl compliance hold release`",
+            f"data class {hold.data_class} is under legal hold",
+            hint="an admin can release the hold with `dwctl compliance hold release`",
         )
     if (until := classification.kept_until(classes, stamp_ms(version.modified))) > now_unix_ms:
         raise PermissionDenied(
             "classification.retained",
-            f"the class of this version retains it until {format_time(until)}",
-            hint="it can be deleted after that",
+            f"the data class of this version retains it until {format_time(until)}",
+            hint="retry after that time",
         )
 
 
@@ -87,5 +87,5 @@ def require_class_kept(
     require_deletable(replace(classification, labels=lost), version, now_unix_ms)
     if lowers(before, after) and not caller.admin:
         raise PermissionDenied(
-            "classification.lowering", "these tags would lower the object's data class", hint="ask an administrator"
+            "classification.lowering", "these tags would lower the object's data class", hint="contact an administrator"
         )

@@ -35,9 +35,11 @@ def complete(
 ) -> Work[Completion]:
     """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order; as `_check` does."""
     if not parts:
-        raise InvalidArgument("objects.invalid_part", "an upload is completed with at least one part")
+        raise InvalidArgument("objects.invalid_part", "at least one part is required to complete an upload")
     if any(earlier.number >= later.number for earlier, later in pairwise(parts)):
-        raise InvalidArgument("objects.invalid_part_order", "parts are named in ascending order, each once")
+        raise InvalidArgument(
+            "objects.invalid_part_order", "parts must be listed in ascending order, without duplicates"
+        )
     size = 0
     chosen: list[ChosenPart] = []
     known: list[tuple[Checksum | None, int]] = []
@@ -59,23 +61,25 @@ def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
     is none of this kind to compare with).
     """
     if claim.size not in {None, size}:
-        raise InvalidArgument("objects.size_mismatch", f"the parts have {size} bytes, not {claim.size}", size=size)
+        raise InvalidArgument("objects.size_mismatch", f"the parts total {size} bytes, not {claim.size}", size=size)
     if whole is not None and claim.checksum_composite not in {None, whole.composite}:
         kept = "COMPOSITE" if whole.composite else "FULL_OBJECT"
-        raise InvalidArgument("objects.checksum_mismatch", f"complete the upload with its own checksum type, {kept}")
+        raise InvalidArgument(
+            "objects.checksum_mismatch", f"the checksum type must match the upload's checksum type, {kept}"
+        )
     if claim.checksum is None:
         return
     kind = claim.checksum.kind
     if whole is None or kind is not whole.kind:
         raise InvalidArgument(
             "objects.checksum_not_combinable",
-            f"the upload was not begun with a checksum of type {kind.value}, or a part lacks it",
+            f"the upload was not created with a {kind.value} checksum, or a part has none",
         )
     if not _matches(claim.checksum, whole):
         raise InvalidArgument(
             "objects.checksum_mismatch",
-            f"the object's {kind.value} is not {claim.checksum.value}",
-            hint="send it again",
+            f"the object's {kind.value} does not match {claim.checksum.value}",
+            hint="upload the object again",
         )
 
 
@@ -87,7 +91,7 @@ def _stored(part: CompletedPart, stored: Mapping[int, PartRow]) -> tuple[PartRow
     if row is None or row.etag != part.etag or differs:
         raise InvalidArgument(
             "objects.invalid_part",
-            f"part {part.number} was not uploaded, or not with this etag and checksum",
+            f"part {part.number} was not uploaded, or its ETag or checksum does not match",
             part=part.number,
         )
     return row, known

@@ -140,17 +140,18 @@ def require_served(context: Context, caller: Caller, row: BucketRow, *, listing:
     _, level = _terms(context, federation, caller, row)
     if listing and level is Consistency.QUORUM and HEADER in caller.facts.headers:
         raise InvalidArgument(
-            "geo.level_not_offered", f"a listing shows one region, never a quorum: send it without {HEADER}"
+            "geo.level_not_offered",
+            f"listings read from one region and do not support quorum consistency; omit {HEADER}",
         )
 
 
 def elsewhere(federation: Federation, settings: Replication, bucket: str) -> Conflict:
     """Returns the refusal of a request that needs more of the bucket than this region holds."""
     holders = ", ".join(region.name for region in federation.peers() if settings.holds_all(region))
-    held = "holds only a part of" if settings.holds(federation.own) else "does not hold"
+    held = "stores only part of" if settings.holds(federation.own) else "does not store"
     return Conflict(
         "geo.bucket_elsewhere",
-        f"region {federation.own.name} {held} bucket {bucket}; it is in {holders or 'removed regions'}",
+        f"region {federation.own.name} {held} bucket {bucket}; it is stored in {holders or 'removed regions'}",
         hint=f"send the request there, or add this region with `dwctl geo bucket {bucket} --regions`",
         regions=holders,
         bucket=bucket,
@@ -191,8 +192,8 @@ def _terms(context: Context, federation: Federation, caller: Caller, row: Bucket
             raise changing(row.name)
         raise InvalidArgument(
             "geo.level_not_offered",
-            f"bucket {row.name} is not `strong`, and one request cannot be so alone",
-            hint=f"dwctl geo bucket {row.name} --consistency strong",
+            f"bucket {row.name} does not use `strong` consistency, which cannot be set per request",
+            hint=f"run `dwctl geo bucket {row.name} --consistency strong`",
         )
     if level is Consistency.QUORUM and settings.is_filtered(federation.own):
         raise elsewhere(federation, settings, row.name)
@@ -210,8 +211,8 @@ def _require_voter(federation: Federation, pact: Pact) -> None:
         holders = ", ".join(region.name for region in federation.peers() if region.number in pact.holders)
         raise Conflict(
             "geo.bucket_elsewhere",
-            f"bucket {pact.bucket} became strong without region {federation.own.name}; it is in {holders}",
-            hint="send the request there, or turn `strong` off and on again to let this region vote",
+            f"region {federation.own.name} is not a voter of strong bucket {pact.bucket}; it is stored in {holders}",
+            hint="send the request there, or turn `strong` off and on again to make this region a voter",
             regions=holders,
             bucket=pact.bucket,
         )

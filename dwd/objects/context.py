@@ -131,7 +131,7 @@ async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> Buc
     """Reads the current row from the control group."""
     answer = await context.meta.read(GetBucket(name=bucket), deadline=deadline)
     if answer.bucket is None or answer.bucket.state is not BucketState.ACTIVE:
-        raise NotFound("objects.no_such_bucket", f"no bucket {bucket!r}", hint="create it first", bucket=bucket)
+        raise NotFound("objects.no_such_bucket", f"bucket {bucket!r} not found", hint="create it first", bucket=bucket)
     return answer.bucket
 
 
@@ -141,8 +141,11 @@ def require_member(context: Context) -> None:
     if federation is not None and federation.own.state is RegionState.REMOVED:
         raise Unavailable(
             "geo.region_removed",
-            f"region {federation.own.name} was removed from its federation and serves no clients; use another region",
-            hint="its operator can let it go on alone: `dwctl region secede`",
+            (
+                f"region {federation.own.name} was removed from its federation and does not serve clients; use "
+                "another region"
+            ),
+            hint="an operator can detach it with `dwctl region secede`",
         )
 
 
@@ -178,7 +181,9 @@ async def propose(
             if error.code != "meta.bucket_stale":
                 raise
             row = await fresh_bucket(context, row.name, deadline=deadline)
-    raise Unavailable("objects.bucket_changing", f"bucket {row.name} keeps changing", hint="try again")
+    raise Unavailable(
+        "objects.bucket_changing", f"bucket {row.name} keeps being modified concurrently", hint="try again"
+    )
 
 
 def _commit(
@@ -202,8 +207,8 @@ def upgrade_under_way() -> Unavailable:
     """What a client is told that uses what some nodes, or the shard of its key, do not know yet."""
     return Unavailable(
         "objects.upgrade_under_way",
-        "the cluster is being upgraded to a version that knows this",
-        hint="try again once every node runs it",
+        "this feature is not available until the cluster upgrade is complete",
+        hint="retry after every node runs the new version",
     )
 
 
@@ -277,7 +282,7 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
     if found is None and version:
         raise NotFound("objects.no_such_version", "The specified version does not exist.", key=key, version_id=version)
     if found is None:
-        raise NotFound("objects.no_such_key", f"no object {key!r} in bucket {bucket!r}", bucket=bucket, key=key)
+        raise NotFound("objects.no_such_key", f"object {key!r} not found in bucket {bucket!r}", bucket=bucket, key=key)
     if found.marker:
         code = "objects.is_delete_marker" if version else "objects.no_such_key"
         message = "The specified method is not allowed against a delete marker." if version else "no such key"

@@ -106,7 +106,7 @@ async def copy(
     )
     check_source(source, reader.info)
     if reader.info.size > COPY_BYTES_MAX:
-        raise InvalidArgument("objects.too_large", "one copy moves at most 5 GiB", hint="copy it in parts")
+        raise InvalidArgument("objects.too_large", "a single copy is limited to 5 GiB", hint="use a multipart copy")
     at = await visit(context, caller, bucket, deadline=deadline)
     row, kept = at.row, headers(reader.info.headers)
     at.require(Action.PUT_OBJECT, key)
@@ -163,7 +163,7 @@ async def copy_part(
     check_source(source, reader.info)
     check_inside(wanted, reader.info.size)
     if reader.range.end - reader.range.start > COPY_BYTES_MAX:
-        raise InvalidArgument("objects.too_large", "a part has at most 5 GiB")
+        raise InvalidArgument("objects.too_large", "a part can be at most 5 GiB")
     if not customer_key and can_share(context, reader, bucket, key):
         shared = await share_part(context, caller, reader, key, upload_id, number, deadline=deadline)
         if shared is not None:
@@ -179,7 +179,9 @@ def check_inside(wanted: RangeRequest | None, size: int) -> None:
     """A part is never shorter than its copier thinks. Raises InvalidArgument objects.range_not_satisfiable."""
     if wanted is not None and wanted.last is not None and wanted.last >= size:
         raise InvalidArgument(
-            "objects.range_not_satisfiable", f"the range ends behind the source object of {size} bytes", size=size
+            "objects.range_not_satisfiable",
+            f"the range extends past the end of the source object ({size} bytes)",
+            size=size,
         )
 
 
@@ -192,7 +194,7 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
     failed |= since is not None and not wanted.if_none_match and modified <= since // 1000
     failed |= until is not None and not wanted.if_match and modified > until // 1000
     if failed:
-        raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} is not as the copy wants it")
+        raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} does not meet the copy preconditions")
 
 
 def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:

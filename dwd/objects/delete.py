@@ -51,7 +51,7 @@ async def delete(
         receipt = await first_receipt(proposing)
     except NotFound as error:
         if error.code == "objects.no_such_key" and await _is_marked(context, row, key, deadline=deadline):
-            raise Conflict("objects.precondition_failed", "the object is deleted already") from None
+            raise Conflict("objects.precondition_failed", "the object is already deleted") from None
         raise
     await end_write(majority, receipt.count)
     return Deletion(existed=receipt.existed, version=version_name(receipt.count), marker=receipt.count != CURRENT)
@@ -83,7 +83,7 @@ async def delete_seen(
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(Action.DELETE_OBJECT, key, version=version)
     if version == NULL and at.row.versioning is not Versioning.OFF:
-        raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not offered")
+        raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not supported")
     majority = await begin_write(context, caller, at.row, key, wanted_version(at.row, version), deadline=deadline)
     for _ in range(TRIES):
         await settle(context, at.row, key, deadline=deadline)
@@ -93,7 +93,7 @@ async def delete_seen(
             await end_write(majority, query.version)
             return Deletion(existed=False, version=version)
         if found.marker or not sighting.is_of(object_info(found)):
-            raise Conflict("objects.precondition_failed", "the object is not the one that was to be deleted")
+            raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
         if version and version != NULL:  # a version stays what it is
             return await delete_version(context, caller, bucket, key, version, bypass=bypass, deadline=deadline)
         seen = found.changed
@@ -112,4 +112,4 @@ async def delete_seen(
             continue
         await end_write(majority, receipt.count)
         return Deletion(existed=True, version=version_name(receipt.count), marker=receipt.count != CURRENT)
-    raise Unavailable("objects.keeps_changing", "the object changed each time it was looked at")
+    raise Unavailable("objects.keeps_changing", "the object keeps being modified concurrently")

@@ -133,7 +133,7 @@ async def set_versioning(
 ) -> None:
     """Raises InvalidArgument, Conflict as the port says."""
     if versioning is Versioning.OFF:
-        raise InvalidArgument("objects.versioning", "a bucket that keeps versions can suspend that, and not undo it")
+        raise InvalidArgument("objects.versioning", "once enabled, versioning can be suspended but not turned off")
     word = ENABLED if versioning is Versioning.ENABLED else SUSPENDED
     await set_document(context, caller, bucket, VERSIONING, word, deadline=deadline)
 

@@ -17,7 +17,7 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
     if rules.ownership is Ownership.ENFORCED:
         raise InvalidArgument("objects.acl_not_supported", "The bucket does not allow ACLs")
     if wish.owner and wish.owner != owner:
-        raise PermissionDenied("objects.access_denied", "the list names another owner")
+        raise PermissionDenied("objects.access_denied", "the ACL specifies a different owner")
     wanted = wish.acl(owner, rules.owner)
     if rules.block.block_public_acls and is_public(wanted):
         raise blocked("ACLs", "BlockPublicAcls")

@@ -47,7 +47,7 @@ class DownloadBudget:
     """Equal shares for the downloads under way: the more there are, the less each fetches at a time."""
 
     def __init__(self, clock: Clock, limit: int = HELD_BYTES_MAX) -> None:
-        self.budget = ByteBudget(clock, limit, name="blocks held for downloads")
+        self.budget = ByteBudget(clock, limit, name="blocks buffered for downloads")
         self.downloads = 0
 
     def __enter__(self) -> None:

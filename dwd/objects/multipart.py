@@ -177,7 +177,7 @@ def _part_encryption(upload: UploadRow, wanted: Encryption | None) -> Encryption
     """Returns the upload's encryption. Raises InvalidArgument if the part asks for another."""
     sealed_as = object_encryption(upload.sealing)
     if wanted is not None and replace(wanted, customer_key=b"") != sealed_as:
-        raise InvalidArgument("objects.part_encryption", "a part is encrypted as its upload is, and in no other way")
+        raise InvalidArgument("objects.part_encryption", "a part must use the same encryption as its upload")
     return sealed_as
 
 
@@ -306,11 +306,11 @@ async def _completed_before(
 
 def _check_part_number(number: int) -> None:
     if not 1 <= number <= commands.PARTS_MAX:
-        raise InvalidArgument("objects.invalid_part", f"part numbers go from 1 to {commands.PARTS_MAX}")
+        raise InvalidArgument("objects.invalid_part", f"the part number must be between 1 and {commands.PARTS_MAX}")
 
 
 def _no_such_upload(bucket: str, key: str, upload_id: str) -> NotFound:
-    return NotFound("objects.no_such_upload", f"no upload {upload_id[:64]!r} of {bucket}/{key}")
+    return NotFound("objects.no_such_upload", f"upload {upload_id[:64]!r} of {bucket}/{key} not found")
 
 
 async def abort_upload(

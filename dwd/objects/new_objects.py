@@ -59,10 +59,10 @@ def _admit_encryption(context: Context, row: BucketRow, chosen: Encryption, aske
     """Returns the options that the object keeps. Raises PermissionDenied, InvalidArgument, Unavailable."""
     options = decode_options(known_document(context, row.name, ENCRYPTION_OPTIONS))
     if chosen.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
-        raise PermissionDenied("objects.access_denied", "the encryption configuration of the bucket blocks SSE-C")
+        raise PermissionDenied("objects.access_denied", "the bucket's encryption configuration blocks SSE-C")
     if chosen.mode is not EncryptionMode.NAMED_KEY:
         if asked.context:
-            raise InvalidArgument("s3.invalid_argument", "An encryption context needs encryption by aws:kms.")
+            raise InvalidArgument("s3.invalid_argument", "An encryption context requires aws:kms encryption.")
         return None
     bucket_key = options.bucket_key if asked.bucket_key is None else asked.bucket_key
     if asked.context:

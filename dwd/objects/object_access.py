@@ -59,7 +59,7 @@ async def set_acl(
         nonlocal before
         before = headers
         if decode_object(headers.access, rules.owner).owner != owner:
-            raise Conflict("objects.object_replaced", "somebody else wrote the object in this very moment")
+            raise Conflict("objects.object_replaced", "the object was overwritten concurrently")
         return replace(headers, access=access_of(ObjectRules(owner=owner, acl=wanted), rules.owner))
 
     await describe(

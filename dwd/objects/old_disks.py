@@ -16,8 +16,8 @@ def old_disks(own: Region, peer: Region) -> Unavailable:
     """Returns the refusal of a region that is catching up with the peer."""
     return Unavailable(
         "geo.old_disks",
-        f"region {own.name} was started on old disks, and is catching up with region {peer.name}",
-        hint=f"use another region meanwhile; resume a paused one; if {peer.name} is lost, fail it over or remove it",
+        f"region {own.name} was started with outdated disks and is catching up with region {peer.name}",
+        hint=f"use another region for now; resume any paused region; if {peer.name} is lost, fail it over or remove it",
     )
 
 

@@ -34,10 +34,13 @@ WAIT_SECONDS_MAX = 0.05
 """The longest wait for the previous write, which may hang on a device."""
 
 _BUNDLES = metrics.counter(
-    "dwd.objects.bundles", "Blocks written for several small objects at once", "{block}", needed_by=Audience.DEVELOPERS
+    "dwd.objects.bundles",
+    "Shared blocks written, each containing several small objects",
+    "{block}",
+    needed_by=Audience.DEVELOPERS,
 )
 _BUNDLED = metrics.counter(
-    "dwd.objects.bundled", "Objects written into such blocks", "{object}", needed_by=Audience.DEVELOPERS
+    "dwd.objects.bundled", "Objects written to shared blocks", "{object}", needed_by=Audience.DEVELOPERS
 )
 
 

@@ -103,7 +103,7 @@ class Quotas:
                 size = max(size, self._known[holder].conflict_bytes)
         if error.code != "meta.quota_exceeded" or not size:
             return error
-        more = f"conflict records take {size} bytes, which an operator frees with `dwctl geo conflict resolve`"
+        more = f"conflict records use {size} bytes, which an operator can free with `dwctl geo conflict resolve`"
         return PermissionDenied(error.code, f"{error.message}; {more}", hint=error.hint)
 
     async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
@@ -114,7 +114,10 @@ class Quotas:
             if most and (await self._usage(holder, name, deadline)).packed + size > most:
                 raise PermissionDenied(
                     "meta.quota_exceeded",
-                    f"unfinished uploads take all the room that the quota of {holder.name.lower()} {name} gives them",
+                    (
+                        f"incomplete uploads use all the space that the quota of {holder.name.lower()} {name} "
+                        "allows for them"
+                    ),
                     hint="complete or abort uploads, or ask an operator for a larger quota",
                 )
 

@@ -119,7 +119,7 @@ async def open_object(
     if part is None:
         return Reader(context, found, answer, resolve(wanted, found.size), unsealer, replication=status)
     if part.etag not in {"", found.etag}:
-        raise Unavailable("objects.changed_meanwhile", "the object was replaced while one of its parts was looked up")
+        raise Unavailable("objects.changed_meanwhile", "the object was replaced during the lookup of one of its parts")
     span = ByteRange(start=part.offset, end=part.offset + part.size)
     return Reader(context, found, answer, span, unsealer, parse_checksum(part.checksum), replication=status)
 
@@ -233,7 +233,8 @@ class Reader:
         plain = self._unsealer.open_inline(sealed, self._row.size)
         if len(plain) != self._row.size:
             raise Corrupt(
-                "objects.size_differs", f"{self._row.bucket}/{self._row.key}: stored bytes and size do not agree"
+                "objects.size_differs",
+                f"{self._row.bucket}/{self._row.key}: the stored data does not match the recorded size",
             )
         whole = self._range.start == 0 and self._range.end == len(plain)
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
@@ -266,7 +267,7 @@ class Reader:
             blocks.popleft()
         if not blocks or blocks[0].offset > position:
             name = f"{self._row.bucket}/{self._row.key}"
-            raise Corrupt("objects.blocks_missing", f"{name}: metadata names no block at byte {position}")
+            raise Corrupt("objects.blocks_missing", f"{name}: the metadata has no block at byte {position}")
         placed, held, lease = blocks[0], self._context.budgets.held, None
         length = min(self._range.end, placed.end) - position
         if length > NARROW_BYTES and length > (wide := held.span_bytes()):
@@ -342,7 +343,7 @@ class Reader:
                         deadline=deadline,
                     )
             except DeadlineExceeded:
-                raise Unavailable("objects.read_stalled", "the bytes of an object did not come in time") from None
+                raise Unavailable("objects.read_stalled", "timed out reading the object data") from None
             except (Busy, Unavailable, Corrupt) as error:
                 moved = None if isinstance(error, Busy) else await self._moved(placed, deadline)
                 if moved is not None:

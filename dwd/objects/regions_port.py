@@ -31,7 +31,7 @@ Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
 """A field of errors: a draft took the write's blocks over, so the writer must not give them up."""
-STARTING = "this node has not asked the other regions yet whether its disks are old"
+STARTING = "this node has not yet checked with the other regions whether its disks are outdated"
 BORROWED = LogIndex(0)
 """Stands for the last change of a row that was read from another region."""
 
@@ -188,5 +188,5 @@ class RegionPorts:
 def plugged(port: P | None) -> P:
     """Returns one of the `RegionPorts`. Raises Unavailable while the node starts."""
     if port is None:
-        raise Unavailable("geo.starting", "this node has no links to other regions yet", hint="try again")
+        raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")
     return port

@@ -48,7 +48,9 @@ async def set_destinations(
     row = await bucket_for(context, caller, Action.PUT_REPLICATION_CONFIGURATION, bucket, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
-        raise InvalidArgument("geo.no_federation", "replication needs a federation of regions; this cluster is in none")
+        raise InvalidArgument(
+            "geo.no_federation", "replication requires a federation of regions, and this cluster is not in one"
+        )
     before = decode_replication(await kept_document(context, row.name, REPLICATION, deadline=deadline))
     if not before.holds_all(federation.own):  # or the objects would move to a region that was left out on purpose
         raise elsewhere(federation, before, bucket)
@@ -78,15 +80,19 @@ async def refuse_stale_copies(
         try:
             found = "has" if await plugged(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
         except (Unavailable, DeadlineExceeded):
-            found = "cannot be asked whether it has"
+            found = "is unreachable and may have"
         if found:
             raise SafetyRefused(
                 "geo.stale_copies",
-                f"region {region.name} {found} copies of {bucket} from before it was taken out; "
-                "it would serve those that were deleted over a week ago",
-                hint="wait until `dwctl job list` there shows that it has dropped them; or add it by "
-                f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, "
-                "and delete there what `dwctl geo dead-letters list` shows",
+                (
+                    f"region {region.name} {found} stale copies of {bucket} from before it was removed from the "
+                    "bucket; it would serve objects that were deleted over a week ago"
+                ),
+                hint=(
+                    "wait until `dwctl job list` in that region shows that the copies are deleted; or add it with "
+                    f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, and in "
+                    "that region delete the objects that `dwctl geo dead-letters list` shows"
+                ),
             )
 
 
@@ -110,7 +116,7 @@ async def refuse_old_disks(context: Context, federation: Federation, before: Rep
 
     await for_each_concurrent(pairs, ask, at_once=len(pairs))
     if reasons:
-        hint = "wait for its event `region.caught_up`; if the region that it waits for is lost, fail that over first"
+        hint = "wait for its `region.caught_up` event; if it is waiting for a lost region, fail that region over first"
         raise SafetyRefused("geo.stale_copies", min(reasons), hint=hint)
 
 
@@ -132,7 +138,7 @@ def checked_regions(federation: Federation, names: Iterable[str]) -> tuple[str, 
         if name not in storing:
             raise InvalidArgument(
                 "geo.invalid_region",
-                f"{name[:64]!r} is no region that stores objects: choose from {', '.join(storing)}",
+                f"{name[:64]!r} is not a data region; choose from {', '.join(storing)}",
             )
     return wanted
 

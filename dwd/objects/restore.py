@@ -43,7 +43,7 @@ async def restore(
 
         if (await propose(context, at.row, make, deadline=deadline)).count:
             return not said.restored_until_ms
-    raise Unavailable("objects.object_changing", "the object keeps changing", hint="try again")
+    raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
 
 
 def restoring(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:

@@ -46,14 +46,14 @@ _OF_CALLERS = (InvalidArgument, NotFound, AlreadyExists, Conflict, Unauthenticat
 
 _SECONDS = histogram(
     "dwd.objects.operation.duration",
-    "Time of an operation on objects, by whichever door it came",
+    "Duration of object operations, across all APIs",
     "s",
     labels=("operation",),
     needed_by=Audience.ON_CALL,
 )
 _ERRORS = counter(
     "dwd.objects.errors",
-    "Operations on objects that failed through no fault of the caller",
+    "Object operations that failed with a server-side error",
     "{error}",
     labels=("operation", "code"),
     needed_by=Audience.ON_CALL,

@@ -19,5 +19,5 @@ def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mappi
         return "lifecycle rules that expire objects"
     settings = decode_replication(documents.get(REPLICATION, b""))
     if not all(settings.holds_all(region) for region in charter.members() if region.number in pact.holders):
-        return "leaving out a region that votes on it, wholly or by rules"
+        return "excluding a voting region, entirely or through rules"
     return ""

@@ -48,10 +48,13 @@ STAGE_EVERY_BLOCKS = 32
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """Up to here a digest costs less than handing it to another thread."""
 _PLAIN = metrics.counter(
-    "dwd.objects.packed.plain", "Bytes of objects that were compressed or encrypted", "By", needed_by=Audience.PLANNERS
+    "dwd.objects.packed.plain", "Object bytes before compression or encryption", "By", needed_by=Audience.PLANNERS
 )
 _STORED = metrics.counter(
-    "dwd.objects.packed.stored", "What became of them, before erasure coding", "By", needed_by=Audience.PLANNERS
+    "dwd.objects.packed.stored",
+    "Object bytes after compression or encryption, before erasure coding",
+    "By",
+    needed_by=Audience.PLANNERS,
 )
 
 
@@ -139,7 +142,7 @@ class Upload:
             async for chunk in chunks:
                 self.stored.size += len(chunk)
                 if self.stored.size > OBJECT_BYTES_MAX:
-                    raise InvalidArgument("objects.too_large", "an object has at most 5 TiB", limit=OBJECT_BYTES_MAX)
+                    raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
                 for block in cutter.feed(chunk):
                     await self._write(block, tasks)
                     del block

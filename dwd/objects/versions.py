@@ -103,8 +103,8 @@ async def delete_version(
             await end_write(majority, name)
             return Deletion(existed=False, version=version)
         if found and found.lock.protects(context.clock.unix_ms(), bypass=bypass):
-            hint = "it can be deleted once its retention and legal hold are over"
-            raise PermissionDenied("objects.locked", "the version is locked, and still to be restored", hint=hint)
+            hint = "retry after its retention expires and any legal hold is removed"
+            raise PermissionDenied("objects.locked", "the version is locked and has not been restored yet", hint=hint)
     if (judged := retention_classes(context.meta.view, at.row).keeps) and found is None:
         found = await present()
 
@@ -155,7 +155,7 @@ async def describe(
             continue
         await end_write(majority, found.version)
         return object_info(found, changed)
-    raise Unavailable("objects.object_changing", "the object keeps changing", hint="try again")
+    raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
 
 
 def _description(

@@ -62,8 +62,10 @@ async def screen_edges(
     if customer_key or _can_be_read(upload):
         await _admit(context, bucket, upload, _edges(context, bucket, upload, parts, customer_key, deadline), deadline)
     elif any(left.number + 1 != right.number for left, right in pairwise(parts)):
-        message = "this upload skips part numbers, so the search for card numbers needs its SSE-C key to complete it"
-        raise InvalidArgument("objects.customer_key_needed", message, hint="send the key with this request too")
+        message = (
+            "this upload skips part numbers, so its SSE-C key is required to scan it for card numbers on completion"
+        )
+        raise InvalidArgument("objects.customer_key_needed", message, hint="include the key in this request")
 
 
 async def screen_neighbours(
@@ -123,7 +125,7 @@ async def read_part(
     )
     answer = await context.meta.read(query, deadline=deadline)
     if answer.object is None:
-        raise NotFound("objects.no_such_upload", f"the upload of {bucket.name}/{upload.key} is over")
+        raise NotFound("objects.no_such_upload", f"the upload of {bucket.name}/{upload.key} was completed or aborted")
     if offset >= answer.object.size:
         return b""
     unsealer = Unsealer(context.keys, bucket, upload.key, upload.sealing, customer_key)

@@ -15,4 +15,4 @@ def require_admin_for(context: AdminContext, peer: Peer, verb: str, names: Itera
     prefixes = tuple(prefix for feature in REGISTERED.values() for prefix in feature.admin_only)
     name = next((name for name in names if name.startswith(prefixes)), "")
     if name and peer.kind is not PeerKind.NODE and (role := context.role_of(peer)) not in ADMINS:
-        raise denied(role, f"may not {verb} {name[:100]}", ADMINS)
+        raise denied(role, f"is not allowed to {verb} {name[:100]}", ADMINS)

@@ -16,7 +16,7 @@ def bucket_filter(text: str) -> str:
     """Reads "photos" or "s3://photos/". The bucket may have been deleted. Raises InvalidArgument."""
     name = re.sub(r"^(s3|dwd)://|/$", "", text.strip().lower())
     if not _BUCKET.fullmatch(name) or (text and not name):
-        raise no_match(f"no bucket can be called {text[:64]!r}", "name one bucket, without a prefix or a pattern")
+        raise no_match(f"{text[:64]!r} is not a valid bucket name", "specify one bucket, without a prefix or a pattern")
     return name
 
 
@@ -25,16 +25,16 @@ def caller_filter(text: str) -> str:
     kind, _, name = text.strip().partition("/")
     if text and (not name or "*" in name):
         name = kind[:64] if "/" not in text else "NAME"
-        raise no_match(f"no caller is named {text[:64]!r}", f"write user/{name} or operator/{name}")
+        raise no_match(f"{text[:64]!r} is not a valid caller", f"use user/{name} or operator/{name}")
     if kind.lower() not in _CALLERS and get_close_matches(kind.lower()[:64], _CALLERS, cutoff=0.75):
-        raise unknown("kind of caller", kind, _CALLERS, "write it like user/ann or operator/ann")
+        raise unknown("caller kind", kind, _CALLERS, "use a form such as user/ann or operator/ann")
     return text and f"{kind.lower()}/{name}"
 
 
 def unknown(what: str, text: str, known: Iterable[str], hint: str) -> InvalidArgument:
     """Returns the refusal of a word that is none of the `known`. It suggests the nearest ones, or gives `hint`."""
     close = get_close_matches(text[:64], list(known), cutoff=0.75)
-    return no_match(f"there is no {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
+    return no_match(f"unknown {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
 
 
 def no_match(message: str, hint: str) -> InvalidArgument:

@@ -18,7 +18,7 @@ def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
     """
     roles = job_roles(kind)
     if role not in roles:
-        raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)
+        raise denied(role, f"is not allowed to manage jobs of kind {kind[:64]}", roles)
     for argument, later in JOBS[kind].starts.items() if kind in JOBS else ():
         if argument in arguments:
             require_job(role, later)

@@ -49,7 +49,7 @@ async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
     """Raises InvalidArgument."""
     minutes = minutes or TOKEN_MINUTES_DEFAULT
     if minutes > TOKEN_MINUTES_MAX:
-        raise InvalidArgument("token.too_long", f"a join token lasts at most {TOKEN_MINUTES_MAX} minutes")
+        raise InvalidArgument("token.too_long", f"a join token can be valid for at most {TOKEN_MINUTES_MAX} minutes")
     await context.meta.freshness.ensure()
     topology = context.meta.view.topology()
     token_id = os.urandom(8).hex()
@@ -100,21 +100,25 @@ def _require_version(context: AdminContext, node: JoiningNode) -> None:
     if node.version_newest < active:
         raise VersionRefused(
             "join.version_older",
-            f"a group of this cluster has the active version {active}, the dwd that wants to join knows versions up to"
-            f" {node.version_newest}",
-            hint=f"the cluster is finalised at dwd {series_at(active).name}: install that, then join again",
+            (
+                f"a group in this cluster has active version {active}, but the joining node supports only "
+                f"versions up to {node.version_newest}"
+            ),
+            hint=f"the cluster is finalized at dwd {series_at(active).name}; install that release, then join again",
         )
     if node.version_newest > THIS_SERIES.version > active:
         raise VersionRefused(
             "release.skipped",
-            f"the cluster is finalised at dwd {series_at(active).name}, and the dwd that wants to join is later than"
-            f" {THIS_SERIES.name}",
+            (
+                f"the cluster is finalized at dwd {series_at(active).name}, and the joining node is newer than "
+                f"{THIS_SERIES.name}"
+            ),
             hint=f"join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
         )
     if (joining := series_at(node.version_newest)).version < PREVIOUS_SERIES.version:
         raise VersionRefused(
             "release.skipped",
-            f"dwd {joining.name} cannot run beside dwd {THIS_SERIES.name}, which this cluster runs",
+            f"dwd {joining.name} is not compatible with dwd {THIS_SERIES.name}, which this cluster runs",
             hint=f"join with dwd {THIS_SERIES.name}",
         )
 
@@ -123,7 +127,11 @@ def open_cluster_authority(context: AdminContext, topology: Topology) -> Authori
     """The authority that signs today. Raises Unavailable before the cluster is known here, Corrupt."""
     cluster = topology.cluster
     if cluster is None:
-        raise Unavailable("cluster.not_initialised", "this node does not know its cluster yet", hint="try again soon")
+        raise Unavailable(
+            "cluster.not_initialised",
+            "this node has not loaded the cluster's identity yet",
+            hint="retry in a few seconds",
+        )
     return decrypt_authority(
         context.keyring(),
         cluster.cluster,

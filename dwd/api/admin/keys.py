@@ -72,8 +72,8 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     if not buckets:
         return ""
     warning = (
-        f"objects under legal holds or retention in {first_few(buckets)} may need this key: "
-        f"they stay, but cannot be read until you run `dwctl keyring enable {name}`"
+        f"objects under legal hold or retention in {first_few(buckets)} may need this key; they are kept, but "
+        f"cannot be read until you run `dwctl keyring enable {name}`"
     )
     event = RecordEvent(
         kind="protection.key_disabled",
@@ -89,20 +89,20 @@ async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:
     found = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
     row = next((one for one in found.keys if one.name == name), None)
     if row is None:
-        raise NotFound("objects.no_such_named_key", f"there is no key named {name[:64]!r}")
+        raise NotFound("objects.no_such_named_key", f"named key {name[:64]!r} not found")
     return row
 
 
 def parse_encryption(text: str, named_key: str) -> Encryption | None:
     """None leaves it as it is, or to the default. Raises InvalidArgument."""
     if named_key and text not in {"", ON}:
-        raise InvalidArgument("bucket.named_key", "a named key goes with encryption")
+        raise InvalidArgument("bucket.named_key", "a named key requires encryption to be on")
     if named_key:
         return Encryption(mode=EncryptionMode.NAMED_KEY, named_key=named_key)
     if text in {"", DEFAULT}:
         return None
     if text not in {ON, OFF}:
-        raise InvalidArgument("bucket.encryption", f"encryption is on, off or default, not {text[:32]!r}")
+        raise InvalidArgument("bucket.encryption", f"encryption must be on, off or default, not {text[:32]!r}")
     return Encryption(mode=EncryptionMode.CLUSTER) if text == ON else NOT_ENCRYPTED
 
 

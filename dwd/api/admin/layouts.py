@@ -60,7 +60,9 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
     before = _newest_of(await _topology(context))
     wanted = what_if.of(layout_devices(list(context.topology.devices().values())))
     if not wanted:
-        raise NotFound("layout.no_devices", "no device is there that takes data", hint="`dwctl device list` shows them")
+        raise NotFound(
+            "layout.no_devices", "no device can accept data", hint="run `dwctl device list` to check the devices"
+        )
     epoch = LayoutEpoch(before.epoch + 1 if before is not None else 1)
     after = await asyncio.to_thread(
         plan_layout, wanted, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before)
@@ -80,8 +82,8 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
     if row is None or before is None:
         raise NotFound(
             "layout.no_such_epoch",
-            "there is no older layout to go back to" if not epoch else f"layout {epoch} is not known any more",
-            hint="`dwctl layout show` lists those that are kept",
+            "there is no older layout to revert to" if not epoch else f"layout {epoch} is no longer available",
+            hint="run `dwctl layout show` to list the available layouts",
         )
     older = decode_layout(row.layout)
     present = set(layout_devices(list(context.topology.devices().values())))
@@ -89,8 +91,8 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
     if AUTOMATIC_LAYOUT.of(topology) and set(older.devices) != present:
         raise SafetyRefused(
             "layout.automatic_on",
-            "layouts follow the members by themselves: the cluster would leave that layout at once",
-            hint="`dwctl layout auto off` first",
+            "automatic layout is on, so the cluster would replace that layout immediately",
+            hint="run `dwctl layout auto off` first",
         )
     after = replace(older, epoch=LayoutEpoch(before.epoch + 1))
     return await (_assessed(context, before, after, what_if=True) if dry_run else _staged(context, before, after))
@@ -101,15 +103,21 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
     topology = await _topology(context)
     staged = topology.staged_layout
     if staged is None and not digest:
-        raise NotFound("layout.nothing_staged", "no layout is staged", hint="`dwctl layout plan` stages one")
+        raise NotFound("layout.nothing_staged", "no layout is staged", hint="run `dwctl layout plan` to stage one")
     if staged is None or (digest and digest_of(staged.layout) != digest):
         raise Conflict(
-            "layout.changed", "what is staged is not what was shown", hint="look at it anew: `dwctl layout plan`"
+            "layout.changed",
+            "the staged layout has changed since it was shown",
+            hint="run `dwctl layout plan` and review it again",
         )
     before, after = _newest_of(topology), decode_layout(staged.layout)
     known = {device.device for device in context.topology.devices().values() if device.placed}
     if {device.device for device in after.devices} - known:
-        raise Conflict("layout.members_changed", "devices of the plan are gone since", hint="`dwctl layout plan` anew")
+        raise Conflict(
+            "layout.members_changed",
+            "some devices in the plan are no longer available",
+            hint="run `dwctl layout plan` again",
+        )
     found = await _assessed(context, before, after, what_if=False)
     if found.refusals and not force:
         raise SafetyRefused(
@@ -206,7 +214,12 @@ def _still_moving(context: AdminContext) -> tuple[str, ...]:
     older = [row.epoch for row in context.meta.view.topology().layouts[:-1] if not row.retired]
     if not older:
         return ()
-    return (f"data still moves from layouts {', '.join(map(str, older))}: bytes are counted from the newest",)
+    return (
+        (
+            f"data is still moving from layouts {', '.join(map(str, older))}; byte counts are relative to the newest "
+            "layout"
+        ),
+    )
 
 
 def _require_there(devices: tuple[LayoutDevice, ...], present: set[int]) -> None:
@@ -214,6 +227,9 @@ def _require_there(devices: tuple[LayoutDevice, ...], present: set[int]) -> None
     if gone:
         raise SafetyRefused(
             "layout.devices_gone",
-            f"{len(gone)} of its devices take no data any more: {', '.join(f'{device:016x}' for device in gone[:4])}",
-            hint="`dwctl layout plan` makes a new one of the devices that are there",
+            (
+                f"{len(gone)} devices in that layout no longer accept data: "
+                f"{', '.join(f'{device:016x}' for device in gone[:4])}"
+            ),
+            hint="run `dwctl layout plan` to create a layout from the current devices",
         )

@@ -47,7 +47,9 @@ class Issued:
 def parse_role(name: str) -> Role:
     """Raises InvalidArgument."""
     if name not in ROLES:
-        raise InvalidArgument("operator.role", f"not a role: {name[:32]!r}", hint=f"one of {', '.join(sorted(ROLES))}")
+        raise InvalidArgument(
+            "operator.role", f"unknown role {name[:32]!r}", hint=f"use one of {', '.join(sorted(ROLES))}"
+        )
     return ROLES[name]
 
 
@@ -87,8 +89,8 @@ async def renew_operator(context: AdminContext, peer: Peer, request: bytes) -> I
     if made.peer.key != peer.key:
         raise InvalidArgument(
             "operator.other_key",
-            "a certificate is renewed for the key it has",
-            hint="for a new key add the operator anew",
+            "a certificate can only be renewed with the same key",
+            hint="to use a new key, add the operator again",
         )
     command = RenewOperator(name=peer.name, key=peer.key, expires_unix_ms=made.peer.expires_unix_ms)
     await propose(context, command, deadline=context.deadline())
@@ -112,11 +114,13 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
     day, to bring the cluster back with. Raises PermissionDenied, InvalidArgument, SafetyRefused.
     """
     if peer.node_id != context.node:
-        raise PermissionDenied("operator.other_node", f"{peer} is not this node", hint="run it on the node it asks")
+        raise PermissionDenied(
+            "operator.other_node", f"{peer} is not this node", hint="run the command on the node that it connects to"
+        )
     old = next((row for row in context.meta.view.operators().operators if row.name == name), None)
     if not role_wanted and old is None:
         raise InvalidArgument(
-            "operator.role", f"there is no operator {name[:64]} whose role it could keep", hint="--role"
+            "operator.role", f"operator {name[:64]} does not exist, so a role is required", hint="pass --role"
         )
     role = parse_role(role_wanted) if role_wanted or old is None else old.role
     added_by = f"dwd operator-issue on node {hex_id(context.node)}"
@@ -130,12 +134,14 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
         if old is None or old.key not in {b"", made.peer.key} or old.standing is not Standing.ENABLED:
             raise
-        _log.warning("operator issued for a day, control does not answer", operator=name, by=added_by)
+        _log.warning(
+            "operator certificate issued for one day: control group is unavailable", operator=name, by=added_by
+        )
         made = _sign(context, name, request, min(EMERGENCY, context.operator_life))
         return Issued(row=old, certificate=made.certificate, authority=made.authority, topology=made.topology)
     if old is not None and (old.key != made.peer.key or role is Role.ADMIN):
         await scopes.forget(context, name, old.key)
-    _log.warning("operator issued on a node", operator=name, role=role_name(role), by=added_by)
+    _log.warning("operator certificate issued on a node", operator=name, role=role_name(role), by=added_by)
     return await _issued(context, made)
 
 
@@ -145,7 +151,9 @@ async def find_operator(context: AdminContext, name: str) -> OperatorRow:
     for row in found.operators:
         if row.name == name:
             return row
-    raise NotFound("operator.not_found", f"no operator {name[:64]!r}", hint="`dwctl operator list` shows them")
+    raise NotFound(
+        "operator.not_found", f"operator {name[:64]!r} not found", hint="run `dwctl operator list` to list operators"
+    )
 
 
 def state_of(row: OperatorRow, now_ms: int) -> str:
@@ -170,9 +178,9 @@ def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
             continue
         left = (row.expires_unix_ms - now_ms) / 1000
         if left > 0:
-            lines.append(f"operator {row.name}: its certificate ends in {time_left(left)}; any use of dwctl renews it")
+            lines.append(f"operator {row.name}: certificate expires in {time_left(left)}; any dwctl command renews it")
         elif -left < WARN.total_seconds():
-            lines.append(f"operator {row.name}: its certificate has expired; revoke it, or have a new one made")
+            lines.append(f"operator {row.name}: certificate has expired; revoke it or issue a new one")
     return lines
 
 

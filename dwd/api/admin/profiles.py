@@ -73,7 +73,7 @@ async def explain(
             raise NotFound(
                 "objects.no_such_bucket",
                 f"{what[:64]!r} is neither a profile nor a bucket",
-                hint="`dwctl profile list` and `dwctl bucket list` show what there is",
+                hint="run `dwctl profile list` or `dwctl bucket list` to see valid names",
             )
         bucket = row.name
         policy = Policy(
@@ -117,7 +117,9 @@ def parse_policy(*, profile: str, tier: str, criticality: str, allow_fallback: b
 def parse_tier(name: str) -> Tier:
     found = TIERS.get(name.lower())
     if found is None:
-        raise InvalidArgument("profile.no_such_tier", f"not a tier: {name[:40]!r}", hint=f"one of {', '.join(TIERS)}")
+        raise InvalidArgument(
+            "profile.no_such_tier", f"unknown tier {name[:40]!r}", hint=f"use one of {', '.join(TIERS)}"
+        )
     return found
 
 
@@ -126,7 +128,7 @@ def _parse_criticality(name: str) -> Criticality:
     if found is None:
         names = ", ".join(c for c in CRITICALITIES)
         raise InvalidArgument(
-            "profile.no_such_criticality", f"not a criticality: {name[:40]!r}", hint=f"one of {names}"
+            "profile.no_such_criticality", f"unknown criticality {name[:40]!r}", hint=f"use one of {names}"
         )
     return found
 

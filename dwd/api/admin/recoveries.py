@@ -54,9 +54,9 @@ def audit_gap(order: RecoveryOrder) -> AuditEvent | None:
     if plan is None or (plan.chosen and not plan.losses_possible and plan.committed <= plan.kept):
         return None
     detail = (
-        "the recovery of a lost quorum may have lost the newest audit records, whose numbers are then given again"
+        "quorum recovery may have lost the newest audit records; their sequence numbers will be reused"
         if plan.chosen
-        else "no replica of the audit trail is left, so unsealed records are lost; run `dwctl audit restart`"
+        else "no replica of the audit log survived, so unarchived records are lost; run `dwctl audit restart`"
     )
     return AuditEvent(
         at_ms=order.ordered_unix_ms,

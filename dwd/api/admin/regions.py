@@ -38,8 +38,11 @@ async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untrie
     if not given and not context.regions.address():
         raise InvalidArgument(
             "federation.no_endpoint",
-            "other regions need an address of this one",
-            hint="set `regions` in the section [listen] of some nodes, start them anew, and name them with --endpoint",
+            "this region has no endpoint that other regions can connect to",
+            hint=(
+                "set `regions` in the [listen] section on some nodes, restart them, and pass their addresses with "
+                "--endpoint"
+            ),
         )
     endpoints, probe = given or (context.regions.address(),), context.regions.knock
     config_changes.check_endpoints(endpoints)
@@ -48,9 +51,11 @@ async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untrie
             if problem:
                 raise SafetyRefused(
                     "federation.endpoint_wrong",
-                    f"{endpoint} does not lead to this cluster's listener for regions: {problem}",
-                    hint="set `regions` in the section [listen] and restart that node, or mend the address; "
-                    "if only other regions can reach it, add --untried",
+                    f"{endpoint} does not reach this cluster's region listener: {problem}",
+                    hint=(
+                        "set `regions` in the [listen] section and restart that node, or fix the address; if only "
+                        "other regions can reach it, pass --untried"
+                    ),
                 )
     return endpoints
 
@@ -93,7 +98,7 @@ async def summary(context: AdminContext) -> str:
         return ""
     own = federation.own
     if own.state is RegionState.REMOVED:
-        return f"{own.name} (here) was removed and serves no clients; see `dwctl region secede`"
+        return f"{own.name} (here) was removed and does not serve clients; see `dwctl region secede`"
     with suppress(DwError):  # a status is wanted most where control has no quorum
         outlook = await context.regions.failover.prober.outlook(deadline=context.deadline(PEER_SECONDS))
     matrix = Matrix(federation, outlook)
@@ -116,10 +121,14 @@ def why_unsettled(context: AdminContext, bucket: Account) -> str:
     """Returns why a bucket is not here as its account says, and what to do."""
     if not bucket.notes.values(LIVE):
         merged = bucket.notes.values(MERGED_INTO)
-        return "it is being merged with another" if merged else "it was deleted elsewhere, and is being deleted here"
+        return (
+            "it is being merged with another bucket"
+            if merged
+            else "it was deleted in another region and is being deleted here"
+        )
     if not context.meta.view.shared_bucket(bucket.name):
-        return "it is being made here"
-    return f"another bucket has its name here; `dwctl region merge-bucket {bucket.name}` makes one of them"
+        return "it is being created here"
+    return f"a different bucket has the same name here; run `dwctl region merge-bucket {bucket.name}` to merge them"
 
 
 def _paused(region: Region, *, paused: bool) -> RegionState:
@@ -127,6 +136,6 @@ def _paused(region: Region, *, paused: bool) -> RegionState:
         raise Conflict(
             "federation.state",
             f"region {region.name} is {region.state.name.lower()}",
-            hint="only an active region is paused, and only a paused one resumed",
+            hint="only an active region can be paused, and only a paused region can be resumed",
         )
     return RegionState.PAUSED if paused else RegionState.ACTIVE

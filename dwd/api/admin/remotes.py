@@ -49,7 +49,9 @@ def parse_source(name: str) -> KeySource:
     """Raises InvalidArgument."""
     found = {source_name(source): source for source in KeySource}
     if name not in found:
-        raise InvalidArgument("remote.source", f"keys come from {', '.join(found)}, not {name[:32]!r}")
+        raise InvalidArgument(
+            "remote.source", f"the credential source must be one of {', '.join(found)}, not {name[:32]!r}"
+        )
     return found[name]
 
 
@@ -100,7 +102,9 @@ async def find_remote(context: AdminContext, name: str) -> RemoteRow:
     for row in await list_remotes(context):
         if row.name == name:
             return row
-    raise NotFound("meta.no_such_remote", f"there is no remote {name[:64]!r}", hint="`dwctl remote list` shows them")
+    raise NotFound(
+        "meta.no_such_remote", f"remote {name[:64]!r} not found", hint="run `dwctl remote list` to list remotes"
+    )
 
 
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
@@ -127,16 +131,21 @@ def _stay(spec: RemoteSpec, known: RemoteRow) -> RemoteSpec:
 
 def _check(spec: RemoteSpec) -> None:
     if spec.region and _REGION.fullmatch(spec.region) is None:
-        raise InvalidArgument("remote.region", f"not a region: {spec.region[:40]!r}", hint="write it like eu-west-1")
+        raise InvalidArgument(
+            "remote.region", f"{spec.region[:40]!r} is not a valid region name", hint="use a name such as eu-west-1"
+        )
     stored = spec.source is KeySource.STORED
     if stored and not (_KEY.fullmatch(spec.access_key) and _KEY.fullmatch(spec.secret_key)):
-        raise InvalidArgument("remote.keys", "a remote needs an access key and its secret", hint="see --help")
+        raise InvalidArgument("remote.keys", "a remote requires an access key and a secret key", hint="see --help")
     if spec.session_token and _TOKEN.fullmatch(spec.session_token) is None:
-        raise InvalidArgument("remote.keys", "the session token is none")
+        raise InvalidArgument("remote.keys", "the session token is not valid")
     if not stored and (spec.access_key or spec.secret_key):
-        raise InvalidArgument("remote.keys", "keys are stored, or come from the nodes: not both")
+        raise InvalidArgument("remote.keys", "cannot store credentials for a remote that gets them from the nodes")
     if (spec.source is KeySource.PROFILE) != bool(spec.profile):
-        raise InvalidArgument("remote.profile", "a profile is named where keys come from one of the nodes' profiles")
+        raise InvalidArgument(
+            "remote.profile",
+            "a profile name is required if, and only if, the credentials come from a profile on the nodes",
+        )
     check_authority(spec.authority)
 
 
@@ -146,7 +155,7 @@ def check_authority(authority: bytes) -> None:
         try:
             _ = client_context(authority)
         except (ssl.SSLError, ValueError) as error:
-            raise InvalidArgument("remote.authority", "the authority's file has no PEM certificate") from error
+            raise InvalidArgument("remote.authority", "the CA file does not contain a PEM certificate") from error
 
 
 async def _require_unused_by_features(context: AdminContext, name: str) -> None:

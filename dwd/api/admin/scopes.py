@@ -98,8 +98,8 @@ def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
 def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequence[str]) -> None:
     """Raises Conflict operator.scope unless these are the operator's buckets."""
     if set(scope_of(view, operator.name, operator.key)) != set(buckets):
-        message = f"there is an operator {operator.name} already, who may act on other buckets"
-        hint = f"run `dwctl operator revoke {operator.name}`, and add it again with another --out directory"
+        message = f"operator {operator.name} already exists with a different bucket scope"
+        hint = f"run `dwctl operator revoke {operator.name}`, then add it again with a different --out directory"
         raise Conflict("operator.scope", message, hint=hint)
 
 
@@ -112,14 +112,14 @@ async def confine(context: AdminContext, name: str, key: bytes, role: Role, buck
         await forget(context, name, key)
         return
     if role is Role.ADMIN:
-        message = "an admin cannot be confined to buckets, because admins admit operators"
+        message = "an admin cannot be restricted to buckets, because admins can add operators"
         raise InvalidArgument("operator.scope", message, hint="choose another --role")
     if len(buckets) > BUCKETS_MAX or not all(map(_PATTERN.fullmatch, buckets)):
-        message = f"a scope is up to {BUCKETS_MAX} names of buckets"
-        raise InvalidArgument("operator.scope", message, hint="write them like photos, or like 'team-*'")
+        message = f"a scope must be a list of at most {BUCKETS_MAX} valid bucket names"
+        raise InvalidArgument("operator.scope", message, hint="use names such as photos or 'team-*'")
     await await_version(context, VERSION)
     if context.meta.version(CONTROL_GROUP) < VERSION:
-        message = "some node runs a daemon that would not keep to a scope"
+        message = "some nodes run an older release that does not enforce scopes"
         raise Conflict("meta.version_needed", message, hint="upgrade every node first")
     await _records(context).put(f"{name}/{key.hex()}", Scope(buckets=tuple(dict.fromkeys(buckets))))
 
@@ -131,8 +131,8 @@ async def forget(context: AdminContext, name: str, key: bytes) -> None:
 
 
 def _outside(name: str, scope: Sequence[str]) -> PermissionDenied:
-    message = f"the operator {name} may act only on the buckets {', '.join(scope)} and their objects"
-    return PermissionDenied("access.scope", message, hint="ask an operator who is not confined to buckets")
+    message = f"operator {name} can access only the buckets {', '.join(scope)} and their objects"
+    return PermissionDenied("access.scope", message, hint="contact an operator who is not restricted to buckets")
 
 
 def _records(context: AdminContext) -> Records[Scope]:

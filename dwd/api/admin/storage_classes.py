@@ -69,8 +69,8 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
     if context.meta.version(CONTROL_GROUP) < DEPOTS_VERSION:
         raise Conflict(
             "meta.version_needed",
-            "some node runs a daemon that could not read blocks on remotes",
-            hint="`dwctl node list` shows the versions; set the class once all nodes are upgraded",
+            "some nodes run an older release that cannot read blocks from a remote tier",
+            hint="check the versions with `dwctl node list`, and set the class after all nodes are upgraded",
         )
     await context.depots.check(remote_tier, deadline=context.deadline())
     await _set(context, remote_tier.scheme, str(remote_tier))
@@ -92,8 +92,8 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
         if used_by:
             raise Conflict(
                 "meta.remote_in_use",
-                f"blocks of storage class {used_by[0]} are kept at {row.value}",
-                hint=f"give the class another place first: `dwctl storage-class set {used_by[0]} default`",
+                f"storage class {used_by[0]} stores its blocks at {row.value}",
+                hint=f"change the storage class first: `dwctl storage-class set {used_by[0]} default`",
             )
         use = [
             await context.meta.read_group(group, GetSchemeUse(scheme=scheme), deadline=context.deadline())
@@ -103,13 +103,14 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
         if held or given_up:
             raise Conflict(
                 "meta.remote_in_use",
-                f"{row.value} has {held:,} blocks of objects, and {given_up:,} that are still to be deleted",
-                hint="`dwctl bucket set-profile BUCKET PROFILE` brings a bucket's blocks back; deletion takes a minute",
+                f"{row.value} still stores {held:,} blocks in use and {given_up:,} blocks pending deletion",
+                hint=(
+                    "run `dwctl bucket set-profile BUCKET PROFILE` to move a bucket's blocks back; deletion takes "
+                    "a minute"
+                ),
             )
         if context.clock.unix_ms() - stamp_ms(row.changed) < ON_THEIR_WAY_SECONDS * 1_000:
-            raise Busy(
-                "meta.remote_in_use", f"blocks may still be on their way to {row.value}", hint="wait two minutes"
-            )
+            raise Busy("meta.remote_in_use", f"blocks may still be in transit to {row.value}", hint="wait two minutes")
     return tuple(remote_tiers)
 
 
@@ -123,7 +124,7 @@ def _check_own(name: str) -> None:
     if check_class(name) == STANDARD:
         raise InvalidArgument(
             "storage_class.standard",
-            "objects of the standard class are stored as their bucket says",
+            "objects in the standard storage class always use their bucket's profile",
             hint="see `dwctl bucket set-profile` and `dwctl profile`",
         )
 

@@ -30,7 +30,7 @@ def parse_scope(bucket: str, prefix: str, access: str) -> TokenScope:
     BUCKET_NAME.check(bucket)
     KEY.check(prefix)
     if access not in ACCESSES:
-        raise InvalidArgument("token.access", f"a scope allows read, write or both, not {access[:32]!r}")
+        raise InvalidArgument("token.access", f"scope access must be read, write or both, not {access[:32]!r}")
     return TokenScope(bucket=bucket, prefix=prefix, access=ACCESSES[access])
 
 
@@ -46,17 +46,19 @@ async def create_token(
 ) -> tuple[ApiTokenRow, str]:
     """The row, and the word that callers send. Raises InvalidArgument, NotFound, Conflict, Busy."""
     if role not in ROLES:
-        raise InvalidArgument("token.role", f"not a role: {role[:32]!r}", hint=f"one of {', '.join(sorted(ROLES))}")
+        raise InvalidArgument(
+            "token.role", f"unknown role {role[:32]!r}", hint=f"use one of {', '.join(sorted(ROLES))}"
+        )
     if days > DAYS_MAX:
-        raise InvalidArgument("token.too_long", f"a token lasts at most {DAYS_MAX} days")
+        raise InvalidArgument("token.too_long", f"a token can be valid for at most {DAYS_MAX} days")
     wanted = ROLES[role]
     if wanted in ACT_AS_USERS:
         user = user or await first_admin(context)
     elif user or scopes:
         raise InvalidArgument(
             "token.operator",
-            f"a token of the role {role} is an operator's: it acts as no user and is kept to no bucket",
-            hint="for one application or bucket, the roles are writer and reader",
+            f"tokens with the role {role} cannot be tied to a user or a bucket",
+            hint="use the role writer or reader for an application or a bucket",
         )
     made = new_api_token()
     command = CreateApiToken(
@@ -78,7 +80,9 @@ async def find_token(context: AdminContext, token: str) -> ApiTokenRow:
     """Raises NotFound."""
     found = (await context.meta.read(GetApiToken(token=token), deadline=context.deadline())).token
     if found is None:
-        raise NotFound("token.not_found", f"no token {token[:64]!r}", hint="`dwctl token list` shows them")
+        raise NotFound(
+            "token.not_found", f"token {token[:64]!r} not found", hint="run `dwctl token list` to list tokens"
+        )
     return found
 
 
@@ -113,8 +117,8 @@ def operator_role(role: TokenRole) -> Role:
     if role in ACT_AS_USERS:
         raise PermissionDenied(
             "access.role",
-            f"a token of the role {role.name.lower()} reaches objects only",
-            hint="operators' tokens have the roles admin, operator, auditor or backup",
+            f"a token with the role {role.name.lower()} can access only objects",
+            hint="use a token with the role admin, operator, auditor or backup",
         )
     return Role(role)
 

@@ -26,10 +26,10 @@ PAGE = 1_000
 _USER_NAME = declare(
     TextField(
         name="user.name",
-        about="The name of a user of S3; an address of mail may be one.",
+        about="The name of an S3 user. It can be an email address.",
         rules=(
             length(1, NAME_CHARACTERS_MAX),
-            form("a-z, 0-9, dot, dash, underscore and @, the first a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
+            form("a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
         ),
         refusal=Refusal(code="user.bad_name"),
     )
@@ -66,7 +66,7 @@ async def user_view(context: AdminContext, name: str) -> UserView:
     """Raises NotFound."""
     answer = await context.meta.read(GetUser(name=name), deadline=context.deadline())
     if answer.user is None:
-        raise NotFound("user.not_found", f"no user {name[:63]!r}", hint="`dwctl user list` shows them")
+        raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users")
     keys = await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())
     return UserView(user=answer.user, keys=keys.keys)
 
@@ -101,7 +101,7 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
         await context.meta.control(command, deadline=context.deadline())
     answer = await context.meta.read(GetAccessKey(access_key=access_key), deadline=context.deadline())
     if answer.key is None:
-        raise NotFound("key.not_found", f"no access key {access_key[:63]!r}")
+        raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")
     return answer.key
 
 
@@ -109,7 +109,7 @@ async def delete_access_key(context: AdminContext, access_key: str) -> None:
     """Raises NotFound."""
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())
     if not receipt.existed:
-        raise NotFound("key.not_found", f"no access key {access_key[:63]!r}")
+        raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")
 
 
 async def first_admin(context: AdminContext) -> str:
@@ -117,4 +117,4 @@ async def first_admin(context: AdminContext) -> str:
     for view in await list_users(context):
         if view.user.admin:
             return view.user.name
-    raise NotFound("user.no_admin", "no administrator owns the bucket", hint="name an owner with --owner")
+    raise NotFound("user.no_admin", "there is no administrator to own the bucket", hint="pass --owner")

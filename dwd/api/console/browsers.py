@@ -41,8 +41,8 @@ def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
     name = host_name(host)
     if name and (secure or name == "localhost" or name in options.hosts or _is_address(name)):
         return
-    hint = "call it by its address, or set [console] url"
-    raise PermissionDenied("console.host", "the console does not go by this name", hint=hint)
+    hint = "use the node's IP address, or set [console] url"
+    raise PermissionDenied("console.host", "the console is not served under this host name", hint=hint)
 
 
 def require_origin(method: str, headers: Mapping[str, str], *, secure: bool) -> None:
@@ -55,14 +55,14 @@ def require_origin(method: str, headers: Mapping[str, str], *, secure: bool) -> 
     else:
         allowed = not foreign and headers.get("origin", "").lower() == own
     if not allowed:
-        hint = "a proxy in front of the console must pass the Host header on"
-        raise PermissionDenied("console.cross_site", "this request came from another site", hint=hint)
+        hint = "configure any proxy in front of the console to forward the Host header"
+        raise PermissionDenied("console.cross_site", "cross-site request rejected", hint=hint)
 
 
 def require_token(sent: str, expected: str) -> None:
     """Raises PermissionDenied unless the request carries the CSRF token of its session."""
     if not hmac.compare_digest(sent.encode(errors="replace"), expected.encode()):
-        raise PermissionDenied("console.csrf", "this page belongs to another session", hint="load the page again")
+        raise PermissionDenied("console.csrf", "this page belongs to another session", hint="reload the page")
 
 
 def cookie_name(options: ConsoleOptions, *, secure: bool) -> str:

@@ -27,8 +27,8 @@ UNKNOWN = "\N{EN DASH}"
 _TONES = {
     "good": "active attested closed current delivered done enabled enforced finished healthy kept leader met ok passed "
     "replicate resolved succeeded successful up whole",
-    "warn": "at_risk behind blocked burning cancelling degraded different doubtful draining full lagging low missed "
-    "not_assessed overdue parked paused pending probe read_only retrying spared throttled unaware "
+    "warn": "at_risk behind blocked burning cancelling degraded different doubtful draining full "  # stored text
+    "lagging low missed not_assessed overdue parked paused pending probe read_only retrying spared throttled unaware "
     "unsure waiting warning",
     "bad": "abandoned critical cut dead down exhausted expired exposed failed fenced firing hung lost missing not_kept "
     "quarantined refused revoked timed_out unavailable unhealthy unreachable unreadable violated",

@@ -92,8 +92,8 @@ async def loaded(loading: Awaitable[Values]) -> Values:
         async with asyncio.timeout(LOAD_SECONDS):
             return await loading
     except TimeoutError:
-        message = f"the cluster did not answer within {LOAD_SECONDS:g} seconds"
-        raise DeadlineExceeded("console.slow", message, hint="`dwctl why cluster` tells what it waits for") from None
+        message = f"the cluster did not respond within {LOAD_SECONDS:g} seconds"
+        raise DeadlineExceeded("console.slow", message, hint="run `dwctl why cluster` to find the cause") from None
 
 
 def presentable(error: Exception) -> DwError:
@@ -102,4 +102,4 @@ def presentable(error: Exception) -> DwError:
         return error
     incident = secrets.token_hex(8)
     _log.error("console failed", request_id=incident, exc_info=error)
-    return DwError("console.failed", "the console failed", hint=f"this node's log tells more under {incident}")
+    return DwError("console.failed", "internal console error", hint=f"search this node's log for {incident}")

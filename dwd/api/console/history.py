@@ -42,7 +42,7 @@ def chosen_span(view: View) -> str:
     """Raises InvalidArgument."""
     span = view.arguments["span"] or SPAN_DEFAULT
     if span not in SPANS:
-        raise InvalidArgument("console.span", "there is no such span", hint=f"choose one of {', '.join(SPANS)}")
+        raise InvalidArgument("console.span", "unknown time range", hint=f"choose one of {', '.join(SPANS)}")
     return span
 
 

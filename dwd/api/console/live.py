@@ -107,7 +107,7 @@ class Live:
     ) -> AsyncGenerator[bytes, None]:
         """Yields nothing first, once the stream is admitted, and then its events. Raises Busy."""
         if self._closed or not self._has_room(session):
-            raise Busy("console.streams", "too many live pages are open", hint="close some, or use another node")
+            raise Busy("console.streams", "too many live pages are open", hint="close some pages, or use another node")
         stream, feeds = _Stream(session=session, view=view), {}
         self._streams.append(stream)
         try:

@@ -33,7 +33,7 @@ class Arguments(dict[str, str]):
         """Reads a whole number. Raises InvalidArgument."""
         found = parse_number(self[name]) if self[name] else default
         if found is None:
-            raise InvalidArgument("console.number", f"{name} is not a whole number", hint="write digits only")
+            raise InvalidArgument("console.number", f"{name} is not a whole number", hint="use digits only")
         return found
 
 

@@ -27,7 +27,7 @@ LINKS_MAX = 256
 LINKS_PER_PERSON_MAX = 16
 LINK_SECONDS = 120
 SECRET_BYTES = 32
-SIGN_IN_AGAIN = "sign in again: `dwctl console` makes a link"
+SIGN_IN_AGAIN = "sign in again; run `dwctl console` to get a link"
 SIGNED_OUT = "you signed out"
 _log = structlog.get_logger("dwd.console")
 
@@ -68,14 +68,18 @@ class Sessions:
             _ = self._status(session)
         own = [one for one in self._open.values() if str(one.peer) == str(peer)]
         if len(own) >= SESSIONS_PER_PERSON_MAX:
-            self.end(min(own, key=lambda one: one.used), "you signed in too often elsewhere")
+            self.end(min(own, key=lambda one: one.used), "you opened too many other sessions")
         if len(self._open) >= SESSIONS_MAX:
-            raise Busy("console.sessions", f"this node has {SESSIONS_MAX} sessions", hint="use another node's console")
+            raise Busy(
+                "console.sessions",
+                f"this node has reached its limit of {SESSIONS_MAX} sessions",
+                hint="use another node's console",
+            )
         secret, now = secrets.token_urlsafe(SECRET_BYTES), self._clock.monotonic()
         token = secrets.token_urlsafe(SECRET_BYTES)
         session = Session(peer=peer, name=name, digest=_digest(secret), csrf_token=token, began=now, used=now)
         self._open[session.digest] = session
-        _log.info("console session began", who=str(peer))
+        _log.info("console session started", who=str(peer))
         return secret
 
     def find(self, secret: str) -> Session | None:
@@ -111,9 +115,9 @@ class Sessions:
         if session.ended:
             return None
         if now - session.used >= self._idle_seconds():
-            self.end(session, "it was not used for a while")
+            self.end(session, "it was idle for too long")
         elif now - session.began >= LIFE_SECONDS:
-            self.end(session, "it was a day old")
+            self.end(session, "it reached the limit of one day")
         elif self._clock.unix_ms() >= session.peer.expires_unix_ms:
             self.end(session, "its certificate or token expired")
         else:
@@ -139,7 +143,7 @@ class Links:
         if len(own) >= LINKS_PER_PERSON_MAX:
             del self._open[own[0]]
         if len(self._open) >= LINKS_MAX:
-            raise Busy("console.links", f"{LINKS_MAX} links are waiting to be used", hint="try again in two minutes")
+            raise Busy("console.links", f"too many unused sign-in links ({LINKS_MAX})", hint="retry in two minutes")
         code = secrets.token_urlsafe(SECRET_BYTES)
         self._open[_digest(code)] = peer, now + LINK_SECONDS
         return code
@@ -148,8 +152,8 @@ class Links:
         """Uses a link up and tells who made it. Raises Unauthenticated."""
         link = self._open.pop(_digest(code), None)
         if link is None or link[1] <= self._clock.monotonic():
-            message = "this link was used already, has expired, or is another node's"
-            raise Unauthenticated("console.bad_link", message, hint="`dwctl console` makes a new one")
+            message = "this link was already used, has expired, or belongs to another node"
+            raise Unauthenticated("console.bad_link", message, hint="run `dwctl console` to get a new link")
         return link[0]
 
 

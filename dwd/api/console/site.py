@@ -74,8 +74,8 @@ class SignIn:
             peer = self._links.redeem(form["code"])
             return peer, peer.name
         if wait := math.ceil(self._attempts.take(address, self._clock.monotonic())):
-            hint = f"wait {wait} seconds, or use a link of `dwctl console`"
-            raise Busy("console.attempts", "too many attempts to sign in", hint=hint, retry_after_seconds=wait)
+            hint = f"wait {wait} seconds, or use a link from `dwctl console`"
+            raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
         word, user = form["key"].strip(), form["user"].strip().encode()
         row, _ = await self._tokens.find(id_of(word) or "", fresh=False)
         try:
@@ -140,8 +140,8 @@ class Site:
         headers = incoming.head.headers
         browsers.require_host(headers.get("host", ""), self._options, secure=incoming.secure)
         if not incoming.private and not incoming.head.raw_path.startswith(STATIC):
-            hint = "set [tls] admin_certificate, or [rest] tls_proxy behind a proxy, or come through an SSH tunnel"
-            raise PermissionDenied("console.tls_needed", "others could read this plain HTTP connection", hint=hint)
+            hint = "set [tls] admin_certificate, set [rest] tls_proxy behind a proxy, or use an SSH tunnel"
+            raise PermissionDenied("console.tls_needed", "this plain HTTP connection is not secure", hint=hint)
         browsers.require_origin(incoming.head.method, headers, secure=incoming.secure)
 
     async def _route(self, incoming: MountRequest, session: Session | None) -> Reply:
@@ -189,7 +189,7 @@ class Site:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 asked = {name: query[name] for name in route.target.query if query.get(name)}
                 return route.target, self._view(incoming.request, session, path, asked | variables)
-        raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
+        raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
 
     def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
         role, api = self.sessions.role(session), self._api.during(incoming)
@@ -197,7 +197,7 @@ class Site:
 
     def _static(self, name: str) -> Reply:
         if (file := self._renderer.files.get(name)) is None:
-            raise NotFound("console.no_page", "there is no such file", hint="load the page again")
+            raise NotFound("console.no_page", "file not found", hint="reload the page")
         headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
         return Reply(headers=headers, body=file.content)
 
@@ -220,7 +220,7 @@ class Site:
             self._refusals.note(error, caller=request.address, request=request.id)
             return _failed(incoming, error, await self._frame.sign_in(_own(form), error))
         if before is not None:
-            self._end(before, "this browser signed in anew")
+            self._end(before, "this browser signed in again")
         return reply
 
     def _end(self, session: Session, why: str) -> None:
@@ -242,7 +242,7 @@ class Site:
         path, _, query = address.partition("?")
         page, view = self._find(incoming, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, TransferRoute):
-            raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
+            raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
         events = self.live.events(session, view, _parts(page))
         await anext(events)
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
@@ -250,7 +250,7 @@ class Site:
     async def _act(self, page: Page, view: View, incoming: MountRequest) -> Reply:
         form = await _form(incoming)
         if (action := page.actions.get(form["action"])) is None:
-            raise InvalidArgument("console.no_action", "this page has no such action", hint="load it again")
+            raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
         try:
             done = await action(view, form)
         finally:  # an action that failed may have changed something too
@@ -329,13 +329,13 @@ async def _form(incoming: MountRequest) -> Arguments:
             while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
                 data += piece
     except TimeoutError:
-        raise InvalidArgument("rest.request_timeout", "the form came too slowly") from None
+        raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
     if len(data) > FORM_BYTES_MAX:
-        raise InvalidArgument("rest.body_too_large", f"a form has at most {FORM_BYTES_MAX} bytes")
+        raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
     return Arguments(reversed(parse_query(data.decode(errors="replace"))))
 
 
 def _wrong() -> Unauthenticated:
     """One answer for all causes, so that it tells a stranger nothing."""
-    hint = "the user is the name of a token that is in force, and the key is its secret"
-    return Unauthenticated("console.wrong_key", "the user or the key is wrong", hint=hint)
+    hint = "enter the name of a valid token as the user, and its secret as the key"
+    return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

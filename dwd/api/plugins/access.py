@@ -64,7 +64,7 @@ def denied(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:
     return PermissionDenied(
         "access.role",
         f"the role {role_name(role)} {what}",
-        hint=f"ask an operator whose role is {able}: `dwctl operator list` shows who" if able else "",
+        hint=f"contact an operator with the role {able}; see `dwctl operator list`" if able else "",
         role=role_name(role),
     )
 

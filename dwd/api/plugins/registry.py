@@ -64,7 +64,7 @@ def require_method(role: Role, method: str) -> None:
     """Raises PermissionDenied when an operator of this role may not call the method, which some operators may."""
     roles = METHODS[method].roles
     if role not in roles:
-        raise denied(role, f"may not call {method.rpartition('/')[2]}", roles)
+        raise denied(role, f"is not allowed to call {method.rpartition('/')[2]}", roles)
 
 
 def job_roles(kind: str) -> frozenset[Role]:

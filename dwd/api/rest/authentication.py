@@ -66,8 +66,8 @@ class Authenticator:
         if not private:
             raise PermissionDenied(
                 "rest.tls_needed",
-                "a token came over plain HTTP, where others on the way can read it",
-                hint="revoke it, and call over https; where something in front of dwd does TLS, set [rest] tls_proxy",
+                "the token was sent over plain HTTP and may have been intercepted",
+                hint="revoke the token and use HTTPS; if a proxy in front of dwd terminates TLS, set [rest] tls_proxy",
             )
         return await self.identify(token, word, _facts(head, sender, self._clock.unix_ms()), fresh=fresh)
 
@@ -81,7 +81,7 @@ class Authenticator:
         """Raises Unauthenticated unless the token is still in force, with the same rights. Raises Unavailable."""
         row, user = await self._tokens.find(principal.peer.name, fresh=True)
         if row is None or (row.user and (user is None or user.admin != principal.caller.admin)):
-            raise Unauthenticated("rest.revoked_token", f"the token {principal.peer.name} or its user has changed")
+            raise Unauthenticated("rest.revoked_token", f"token {principal.peer.name} or its user has changed")
         _require_enabled(row, user, self._clock.unix_ms())
 
 
@@ -89,10 +89,10 @@ def read_authorization(header: str) -> tuple[str, str]:
     """Returns the id of the token in the header, and its whole word. Raises Unauthenticated."""
     scheme, _, word = header.partition(" ")
     if not scheme:
-        raise Unauthenticated("rest.no_token", "the request carries no token")
+        raise Unauthenticated("rest.no_token", "the request has no token")
     token = id_of(word.strip()) if scheme.lower() == "bearer" else None
     if token is None:
-        raise Unauthenticated("rest.bad_token", "the Authorization header holds no token of this API")
+        raise Unauthenticated("rest.bad_token", "the Authorization header does not contain a valid token for this API")
     return token, word.strip()
 
 
@@ -106,9 +106,9 @@ def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, n
 
 def _require_enabled(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> None:
     if row.standing is not Standing.ENABLED or (user is not None and user.standing is not Standing.ENABLED):
-        raise Unauthenticated("rest.revoked_token", f"the token {row.token} was revoked, or its user disabled")
+        raise Unauthenticated("rest.revoked_token", f"token {row.token} was revoked, or its user is disabled")
     if row.expires_unix_ms <= now_ms:
-        raise Unauthenticated("rest.expired_token", f"the token {row.token} has expired")
+        raise Unauthenticated("rest.expired_token", f"token {row.token} has expired")
 
 
 def bearer_of(row: ApiTokenRow) -> Peer:
@@ -120,7 +120,7 @@ def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Call
     if not row.user:
         return OPERATOR
     if user is None:
-        raise Unauthenticated("rest.revoked_token", f"the user of the token {row.token} is gone")
+        raise Unauthenticated("rest.revoked_token", f"the user of token {row.token} no longer exists")
     return Caller(user=user.name, access_key=row.token, admin=user.admin, facts=facts)
 
 

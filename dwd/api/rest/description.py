@@ -23,7 +23,7 @@ OPERATION = Operation(
     method="GET",
     path=Template(PATH),
     tag="health",
-    summary="This description",
+    summary="Get this OpenAPI document",
     answers={200: Answer("An OpenAPI document.", Content(schema={"type": "object"}))},
 )
 

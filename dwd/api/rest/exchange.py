@@ -41,7 +41,7 @@ IDEMPOTENCY_CHARACTERS_MAX = 255
 IDEMPOTENCY_KEY = declare(
     TextField(
         name="rest.Idempotency-Key",
-        about="A client's name for a request that it may send again.",
+        about="A client-chosen id that makes a request safe to retry.",
         rules=(length(1, IDEMPOTENCY_CHARACTERS_MAX), UTF8),
         refusal=Refusal(code="rest.idempotency_key"),
     )
@@ -90,7 +90,7 @@ class Exchange:
     def bearer(self) -> Principal:
         """Who calls."""
         if self.principal is None:
-            raise InvariantViolation("an operation for anybody asks who calls")
+            raise InvariantViolation("an unauthenticated operation asked for its caller")
         return self.principal
 
     @property
@@ -120,7 +120,9 @@ class Exchange:
         """Raises PermissionDenied rest.no_user for an operator's token, which acts as nobody who could own things."""
         if self.bearer.is_operator:
             raise PermissionDenied(
-                "rest.no_user", "an operator's token acts as no user", hint="use a token of the role writer"
+                "rest.no_user",
+                "an operator token is not associated with a user",
+                hint="use a token with the role writer",
             )
 
     async def document(self, model: type[BodyT], bytes_max: int) -> BodyT:
@@ -133,12 +135,12 @@ class Exchange:
         """
         kind = self.head.headers.get("content-type", JSON).partition(";")[0].strip().lower()
         if kind != JSON:
-            raise InvalidArgument("rest.media_type", f"the body is {kind[:64]}", hint=f"send {JSON}")
+            raise InvalidArgument("rest.media_type", f"unsupported content type {kind[:64]}", hint=f"send {JSON}")
         data = await self.body().read_all(bytes_max)
         reading = read_json(data or b"{}", bytes_max=bytes_max, depth_max=JSON_DEPTH_MAX, values_max=JSON_VALUES_MAX)
         found = await in_turns(reading)
         if not isinstance(found, dict):
-            raise InvalidArgument("rest.bad_body", "the body is no JSON object")
+            raise InvalidArgument("rest.bad_body", "the body is not a JSON object")
         return found
 
     def body(self) -> UploadBody:
@@ -169,8 +171,8 @@ class Exchange:
         if "idempotency-key" in self.head.headers:
             raise InvalidArgument(
                 "rest.idempotency_not_offered",
-                "this operation takes no Idempotency-Key",
-                hint="leave it out; after a lost answer look what became of the request before you send it again",
+                "this operation does not support Idempotency-Key",
+                hint="omit the header; if a response is lost, check whether the request took effect before you retry",
             )
 
     def deadline(self, transfer_bytes: int = 0) -> float:
@@ -210,6 +212,8 @@ def content_sha256(text: str | None) -> str:
         digest = b""
     if len(digest) != 32:
         raise InvalidArgument(
-            "rest.invalid_digest", "Content-Digest holds no sha-256", hint="write it as sha-256=:BASE64:"
+            "rest.invalid_digest",
+            "Content-Digest does not contain a sha-256 value",
+            hint="use the form sha-256=:BASE64:",
         )
     return digest.hex()

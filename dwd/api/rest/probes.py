@@ -13,13 +13,16 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.regions import Federation
 from dwd.runtime.observability.health import CheckResult, Health, HealthReport
 
-_SCRAPED = "Prometheus text, or OpenMetrics with exemplars where `Accept` prefers it. Compressed if gzip is accepted."
+_SCRAPED = (
+    "Prometheus text format, or OpenMetrics with exemplars if `Accept` prefers it. Compressed if the client "
+    "accepts gzip."
+)
 _REPORT: Schema = {
     "type": "object",
     "required": ["status", "reasons"],
     "properties": {
         "status": {"enum": ["pass", "fail"]},
-        "reasons": {"type": "array", "items": TEXT, "description": "One sentence for each check that fails."},
+        "reasons": {"type": "array", "items": TEXT, "description": "One message per failed check."},
     },
 }
 _WEIGHT: Schema = {
@@ -27,23 +30,26 @@ _WEIGHT: Schema = {
     "required": ["percent"],
     "properties": {"percent": {"type": "integer", "minimum": 0, "maximum": 100}},
 }
-_UPGRADED = "this region's clients are sent elsewhere for an upgrade; see `dwctl upgrade regions status`"
+_UPGRADED = "this region's clients are redirected during an upgrade; see `dwctl upgrade regions status`"
 
 
 def probes(health: Health) -> tuple[Endpoint, ...]:
     return (
-        Endpoint(operation=_probe("live", "Whether this process can do its work"), handle=_report(health.live)),
+        Endpoint(operation=_probe("live", "Check whether this process is healthy"), handle=_report(health.live)),
         Endpoint(
-            operation=_probe("started", "Whether this node has reached its cluster"), handle=_report(health.started)
+            operation=_probe("started", "Check whether this node has connected to its cluster"),
+            handle=_report(health.started),
         ),
-        Endpoint(operation=_probe("ready", "Whether this node should be sent requests"), handle=_report(health.ready)),
+        Endpoint(
+            operation=_probe("ready", "Check whether this node is ready for requests"), handle=_report(health.ready)
+        ),
         Endpoint(
             operation=Operation(
                 name="metrics",
                 method="GET",
                 path=Template("/metrics"),
                 tag="health",
-                summary="All metrics of this node, for Prometheus",
+                summary="Get this node's metrics for Prometheus",
                 answers={200: Answer(_SCRAPED, Content(media_type="text/plain", schema=TEXT))},
             ),
             handle=Scrapes().answer,
@@ -73,13 +79,15 @@ def region_probes(
         return replace(json_reply({"percent": percent}), reason=f"{percent}%")
 
     share = Answer(
-        "It also stands in the status line, like `200 25%`.", Content(schema=_WEIGHT, example={"percent": 25})
+        "The weight. It also appears in the status line, such as `200 25%`.",
+        Content(schema=_WEIGHT, example={"percent": 25}),
     )
     weighing = replace(
-        _probe("weight", "Which share of its usual clients this region should get"), answers={200: share}
+        _probe("weight", "Get the percentage of its normal traffic that this region should receive"),
+        answers={200: share},
     )
     return (
-        Endpoint(operation=_probe("region", "Whether this region should be sent clients"), handle=takes_clients),
+        Endpoint(operation=_probe("region", "Check whether this region should receive clients"), handle=takes_clients),
         Endpoint(operation=weighing, handle=weigh),
     )
 
@@ -87,7 +95,7 @@ def region_probes(
 def _why_elsewhere(federation: Federation) -> str:
     own = federation.own
     if own.seeding:
-        return f"region {own.name} is not seeded yet; `dwctl region seed` follows that"
+        return f"region {own.name} is not seeded yet; run `dwctl region seed` to watch progress"
     if not own.successor or not (successor := federation.charter.numbered(own.successor)).takes_writes:
         return ""
     return f"region {own.name} is a secondary; its clients go to region {successor.name}"
@@ -101,7 +109,10 @@ def _probe(name: str, summary: str) -> Operation:
         path=Template(f"/health/{name}"),
         tag="health",
         summary=summary,
-        answers={200: Answer("It can.", content), 503: Answer("It cannot, and why.", content)},
+        answers={
+            200: Answer("The check passed.", content),
+            503: Answer("The check failed. The body lists the reasons.", content),
+        },
     )
 
 

@@ -87,7 +87,7 @@ class Scrapes:
         try:
             for index in range(len(text.pieces)):
                 if not text.pieces:
-                    raise DeadlineExceeded("rest.scrape_too_slow", "the scraper reads too slowly")
+                    raise DeadlineExceeded("rest.scrape_too_slow", "the scraper is reading too slowly")
                 yield text.pieces[index]
         finally:
             text.readers -= 1

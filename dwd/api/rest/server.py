@@ -127,7 +127,7 @@ class RestServer:
             raise Unavailable(
                 "rest.cannot_listen",
                 f"cannot listen on {options.host}:{options.port} for the REST API: {error.strerror}",
-                hint="is another daemon running? see [listen] admin",
+                hint="check whether another daemon is running, or change [listen] admin",
             ) from error
         self._listener = listener
         return self.port
@@ -300,7 +300,7 @@ class RestServer:
             return
         if endpoint.operation.tag == BLOBS:
             if self.admission() is Admission.CLOSED:
-                raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
+                raise Unavailable("rest.failed_over", "this node is out of service", hint="use another node")
             self.clients.add(record.request_id)
             record.trace = sampling.begin_request(self._clock)
         self._require_capacity()
@@ -308,7 +308,9 @@ class RestServer:
     def _require_capacity(self) -> None:
         if self._active > self._options.requests_max:
             telemetry.limited("requests")
-            raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")
+            raise Busy(
+                "rest.busy", f"this node has reached its limit of {self._options.requests_max} concurrent requests"
+            )
 
     async def _authenticate(
         self, operation: Operation, head: RequestHead, sender: Sender, request: Request
@@ -351,7 +353,7 @@ class RestServer:
     def _malformed(self) -> web.StreamResponse:
         """Of bytes that are not HTTP, or whose head is over the limits."""
         record = AccessRecord(request_id=self._next_id(), method="")
-        error = InvalidArgument("rest.bad_http", "the request is not valid HTTP, or its head is too large")
+        error = InvalidArgument("rest.bad_http", "the request is not valid HTTP, or its headers are too large")
         reply = self._refuse(error, record)
         response = web.Response(
             status=reply.status, body=bytes(reply.body), headers={**reply.headers, ID_HEADER: record.request_id}

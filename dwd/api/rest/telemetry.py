@@ -11,21 +11,21 @@ from dwd.runtime.observability.metrics import Audience
 
 _REQUESTS = metrics.counter(
     "dwd.rest.requests",
-    "REST requests answered",
+    "REST requests completed",
     "{request}",
     labels=("operation", "status"),
     needed_by=Audience.ON_CALL,
 )
 _SECONDS = metrics.histogram(
     "dwd.rest.request.duration",
-    "From the head of a request to the end of its answer",
+    "Time from receiving the request headers to the end of the response",
     "s",
     labels=("operation",),
     needed_by=Audience.ON_CALL,
 )
 _LIMITED = metrics.counter(
     "dwd.rest.limited",
-    "REST requests told to come again later, by limit",
+    "REST requests rejected by a limit, by limit",
     "{request}",
     labels=("limit",),
     needed_by=Audience.OWNERS,

@@ -44,7 +44,7 @@ CLUSTER = Caller(user="", access_key="", admin=True)
 
 _LOST = metrics.counter(
     "dwd.gateway.log_lines_lost",
-    "Lines of access logs that found no room or no bucket",
+    "Access log lines dropped because the buffer was full or the target bucket was unavailable",
     "{line}",
     needed_by=Audience.AUDITORS,
 )
@@ -139,7 +139,7 @@ class AccessLogs:
                     await self._put(bucket, lines)
                 except DwError as error:
                     _LOST.add(len(lines))
-                    _log.warning("access log was not put", bucket=bucket, lines=len(lines), error=error.message)
+                    _log.warning("cannot write access log", bucket=bucket, lines=len(lines), error=error.message)
 
     async def _put(self, bucket: str, lines: list[bytes]) -> None:
         target = decode_target(self._objects.known_document(bucket, KIND))

@@ -67,7 +67,7 @@ async def body_timeout(seconds: float) -> AsyncIterator[None]:
             yield
     except TimeoutError:
         raise InvalidArgument(
-            "s3.request_timeout", "The body came too slowly: please send it faster, or in smaller parts."
+            "s3.request_timeout", "The request body was sent too slowly. Send it faster, or in smaller parts."
         ) from None
 
 

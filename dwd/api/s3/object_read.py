@@ -137,7 +137,7 @@ async def _read_small(reader: ObjectReader, length: int) -> Buffer:
 
 
 def _short() -> Unavailable:
-    return Unavailable("gateway.short_read", "An object ended before its length.")
+    return Unavailable("gateway.short_read", "The object data is shorter than its recorded size.")
 
 
 def _if_range_holds(text: str, info: ObjectInfo) -> bool:

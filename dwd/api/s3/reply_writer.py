@@ -122,7 +122,7 @@ def _headers(reply: Reply, id_header: str, request_id: str) -> dict[str, str]:
 def _reason(error: TimeoutError | ConnectionError | DwError) -> str:
     if isinstance(error, DwError):
         return str(error)
-    return "client stopped reading" if isinstance(error, TimeoutError) else "client went away"
+    return "client stopped reading" if isinstance(error, TimeoutError) else "client disconnected"
 
 
 def _break(request: web.BaseRequest, record: AccessRecord, reason: str) -> web.StreamResponse:

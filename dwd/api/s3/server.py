@@ -339,7 +339,7 @@ class S3Server:
 
     def _malformed(self) -> web.StreamResponse:
         """Of bytes that are not HTTP, or whose head is over the limits."""
-        error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its head is too large.")
+        error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its headers are too large.")
         record = AccessRecord(request_id=self._next_id(), method="")
         reply = self._refuse(error, "", record)
         response = web.Response(
@@ -376,7 +376,7 @@ def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
             max_size_allowed=options.header_bytes_max,
         )
     if size > options.gate.head_bytes_max:
-        raise InvalidArgument("s3.bad_http", "The head of the request is too large.")
+        raise InvalidArgument("s3.bad_http", "The request headers are too large.")
 
 
 async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
@@ -387,5 +387,5 @@ async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket
         raise Unavailable(
             "gateway.cannot_listen",
             f"cannot listen on {options.host}:{options.port}: {error.strerror}",
-            hint="another process may use the port; set the S3 port in the configuration",
+            hint="check whether another process uses the port, or change the S3 port in the configuration",
         ) from error

@@ -50,7 +50,9 @@ class SocketBody:
         try:
             data = await (self._piece() if self.ready else self._wait())
         except (ClientError, RequestPayloadError, ConnectionError):
-            raise InvalidArgument("s3.incomplete_body", "The connection broke before the body was complete.") from None
+            raise InvalidArgument(
+                "s3.incomplete_body", "The connection was closed before the body was complete."
+            ) from None
         self.received += len(data)
         return data
 

@@ -22,28 +22,28 @@ from dwd.runtime.observability.tracing import Attribute, Recording
 
 _REQUESTS = metrics.counter(
     "dwd.gateway.requests",
-    "S3 requests answered",
+    "S3 requests completed",
     "{request}",
     labels=("operation", "status"),
     needed_by=Audience.ON_CALL,
 )
 _SECONDS = metrics.histogram(
     "dwd.gateway.request.duration",
-    "From the head of a request to the end of its answer",
+    "Time from receiving the request headers to the end of the response",
     "s",
     labels=("operation",),
     needed_by=Audience.ON_CALL,
 )
 _BYTES_IN = metrics.counter("dwd.gateway.received", "Body bytes received", "By", needed_by=Audience.PLANNERS)
 _BYTES_OUT = metrics.counter("dwd.gateway.sent", "Body bytes sent", "By", needed_by=Audience.PLANNERS)
-_SHED = metrics.counter("dwd.gateway.shed", "Requests told to slow down", "{request}", needed_by=Audience.ON_CALL)
+_SHED = metrics.counter("dwd.gateway.shed", "Requests rejected with SlowDown", "{request}", needed_by=Audience.ON_CALL)
 _LIMITED = metrics.counter(
-    "dwd.gateway.limited", "Requests over the rate of their caller", "{request}", needed_by=Audience.OWNERS
+    "dwd.gateway.limited", "Requests that exceeded the caller's rate limit", "{request}", needed_by=Audience.OWNERS
 )
 _ABORTED = metrics.counter(
-    "dwd.gateway.aborted", "Answers broken off after their head", "{request}", needed_by=Audience.ON_CALL
+    "dwd.gateway.aborted", "Responses aborted after the headers were sent", "{request}", needed_by=Audience.ON_CALL
 )
-IN_FLIGHT = metrics.gauge("dwd.gateway.in_flight", "S3 requests being served", "{request}", needed_by=Audience.ON_CALL)
+IN_FLIGHT = metrics.gauge("dwd.gateway.in_flight", "S3 requests in progress", "{request}", needed_by=Audience.ON_CALL)
 _BUCKET_REQUESTS = metrics.counter(
     "dwd.gateway.bucket.requests",
     "S3 requests by bucket, and by outcome: ok, refused (4xx) or failed (5xx)",
@@ -53,7 +53,7 @@ _BUCKET_REQUESTS = metrics.counter(
 )
 _BUCKET_SECONDS = metrics.histogram(
     "dwd.gateway.bucket.request.duration",
-    "Time of S3 requests by bucket",
+    "Duration of S3 requests, by bucket",
     "s",
     (0.005, 0.025, 0.1, 0.5, 2.5, 10.0),
     labels=("bucket",),
@@ -126,7 +126,7 @@ def limited() -> None:
 
 def aborted(request_id: str, reason: str) -> None:
     _ABORTED.add(1)
-    _LOG.info("answer broken off", request_id=request_id, reason=reason)
+    _LOG.info("response aborted", request_id=request_id, reason=reason)
 
 
 def failed(request_id: str, error: BaseException) -> None:

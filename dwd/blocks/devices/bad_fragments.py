@@ -17,14 +17,14 @@ FINDINGS_MAX = 10_000
 
 _FOUND = metrics.counter(
     "dwd.blocks.bad_on_device",
-    "Fragments found bad on a device before anybody read them",
+    "Bad fragments detected on a device before any read needed them",
     "1",
     labels=("cause",),
     needed_by=Audience.ON_CALL,
 )
 _DROPPED = metrics.counter(
     "dwd.blocks.findings.dropped",
-    "Bad fragments found but not noted: too many",
+    "Bad fragment findings dropped because there were too many",
     "{fragment}",
     needed_by=Audience.DEVELOPERS,
 )

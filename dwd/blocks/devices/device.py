@@ -131,7 +131,7 @@ class Device:
         self.lost_places = found.damaged + (found.from_nothing or made)
         self._looked_at = float("-inf")
         _log.info(
-            "device open",
+            "device opened",
             device=hex_id(self.id),
             path=str(self.path),
             batches_scanned=found.scanned_batches,
@@ -183,7 +183,7 @@ class Device:
             self.poisoned = True
             self._fail(error)
             return error
-        _log.warning("fragment cannot be read", device=hex_id(self.id), block=key.block.hex(), error=error.message)
+        _log.warning("cannot read fragment", device=hex_id(self.id), block=key.block.hex(), error=error.message)
         return Corrupt(
             "blocks.fragment_unreadable", f"fragment {key.index} of block {key.block.hex()}: {error.message}"
         )
@@ -291,7 +291,7 @@ class Device:
             async with asyncio.timeout(CLOSE_SECONDS):
                 await self._close_volumes()
         except TimeoutError:
-            _log.error("device does not answer and is left behind", device=hex_id(self.id), path=str(self.path))
+            _log.error("device is not responding; abandoned on close", device=hex_id(self.id), path=str(self.path))
         self._unlock()
 
     def run(self, work: Callable[[], R]) -> asyncio.Future[R]:
@@ -341,7 +341,7 @@ class Device:
 
         def look() -> tuple[tuple[int, int], bool]:
             if read_marker(self.files, self.path, self._marker.cluster) != self._marker:
-                raise StorageFailed("blocks.device_replaced", f"another device lies in {self.path}")
+                raise StorageFailed("blocks.device_replaced", f"{self.path} now contains a different device")
             return self.files.free_bytes(self.path), self.files.is_read_only(self.path)
 
         try:
@@ -378,7 +378,7 @@ class Device:
     def _become_read_only(self, reason: str) -> None:
         if self.state is DeviceState.OPEN:
             self.state, self.reason = DeviceState.READ_ONLY, reason
-            _log.error("device can only be read", device=hex_id(self.id), path=str(self.path), reason=reason)
+            _log.error("device is read-only", device=hex_id(self.id), path=str(self.path), reason=reason)
 
     def _count_error(self) -> None:
         self.errors += 1

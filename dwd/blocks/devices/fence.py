@@ -37,7 +37,7 @@ class Fence:
         try:
             self.epoch = max(self.epoch, LayoutEpoch(int(json.loads(self._files.read(self._path))["epoch"])))
         except (ValueError, KeyError, TypeError):
-            _log.warning("the fence of a device is damaged; control tells it again", path=str(self._path))
+            _log.warning("device fence is corrupt; the control group will set it again", path=str(self._path))
 
     def raise_to(self, epoch: LayoutEpoch) -> None:
         """In force at once, durable on return. Raises StorageFailed."""

@@ -47,7 +47,7 @@ def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
     if not files.exists(path / MARKER):
         raise StorageFailed(
             "blocks.device_missing",
-            f"{path} holds no {MARKER}: not mounted, or never formatted",
+            f"{path} has no {MARKER}: the disk is not mounted or was never formatted",
             hint="mount the disk; to use an empty directory as a new device, let the node adopt it",
         )
     try:
@@ -61,13 +61,16 @@ def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
     except Busy:
         raise
     except (ValueError, KeyError, TypeError, DwError) as error:
-        raise Corrupt("blocks.device_marker", f"{path / MARKER} cannot be read") from error
+        raise Corrupt("blocks.device_marker", f"cannot read {path / MARKER}") from error
     if version > FORMAT:
-        raise VersionRefused("blocks.device_format", f"{path} has format {version}, this daemon reads up to {FORMAT}")
+        raise VersionRefused(
+            "blocks.device_format",
+            f"{path} has format {version}, but this release supports only formats up to {FORMAT}",
+        )
     if marker.cluster != cluster:
         raise VersionRefused(
             "blocks.device_cluster",
-            f"{path} belongs to cluster {marker.cluster}, this node to {cluster}",
+            f"{path} belongs to cluster {marker.cluster}, but this node belongs to {cluster}",
             hint="check the device path, or empty the directory if its data is not needed",
         )
     return marker
@@ -105,7 +108,7 @@ def lock_directory(path: Path) -> Lock:
     except OSError as error:
         if meaning(error.errno) is Meaning.SHORT:
             raise translated(error, f"locking {path}") from error
-        raise StorageFailed("blocks.device_lock", f"{path} cannot be locked: {error.strerror}") from error
+        raise StorageFailed("blocks.device_lock", f"cannot lock {path}: {error.strerror}") from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:

@@ -95,12 +95,12 @@ class Purges:
         if order not in orders:
             if len(orders) >= ORDERS_MAX:
                 if (done := next((one for one, search in orders.items() if not search.left), None)) is None:
-                    raise Busy("blocks.too_many", f"device {hex_id(device.id)} has {ORDERS_MAX} purges to do")
+                    raise Busy("blocks.too_many", f"device {hex_id(device.id)} already has {ORDERS_MAX} pending purges")
                 del orders[done]
             orders[order] = Purge(device, buckets, self._clock)
             self.on_order()
         if orders[order].orphans.found and not orders[order].left:
-            raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has fragments that no row names")
+            raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has orphaned fragments")
         return orders[order].left
 
     def due(self, device: Device) -> Purge | None:

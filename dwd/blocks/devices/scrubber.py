@@ -183,5 +183,5 @@ def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
         return error if volumes.place_of(key) == place else None
     index = volumes.index
     if index.find(key) != place and index.lying(place.segment, place.offset, 1) == [(key, place)]:
-        raise IndexDamaged("blocks.index_damaged", "a fragment is found by its place and not by its name")
+        raise IndexDamaged("blocks.index_damaged", "the index finds a fragment by location but not by key")
     return None

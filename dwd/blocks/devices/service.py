@@ -203,7 +203,7 @@ class LocalFragments:
 
     def _bounded(self, count: int) -> None:
         if count > BLOCKS_ASKED_MAX:
-            raise InvalidArgument("blocks.too_many", f"{count} blocks in one request, at most {BLOCKS_ASKED_MAX}")
+            raise InvalidArgument("blocks.too_many", f"{count} blocks in one request; the limit is {BLOCKS_ASKED_MAX}")
 
     @asynccontextmanager
     async def _paced(self, device: DeviceId, purpose: Purpose, size: int, deadline: float) -> AsyncIterator[None]:
@@ -224,12 +224,12 @@ class LocalFragments:
     async def _until(self, deadline: float) -> AsyncIterator[None]:
         left = deadline - self._clock.monotonic()
         if left <= 0:
-            raise DeadlineExceeded("blocks.deadline", "no time left to reach the device")
+            raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the device was contacted")
         try:
             async with asyncio.timeout(left):
                 yield
         except TimeoutError as error:
-            raise DeadlineExceeded("blocks.deadline", "the device did not answer in time") from error
+            raise DeadlineExceeded("blocks.deadline", "the device did not respond in time") from error
 
 
 def _unavailable(device: DeviceId) -> Unavailable:

@@ -50,6 +50,6 @@ class Space:
         if self.available < (self._sizes(self.total).repair if repair else self.reserve):
             raise NoSpace(
                 "blocks.device_full",
-                f"device {hex_id(self._device)} reached its reserve",
+                f"device {hex_id(self._device)} is full: only reserved space is left",
                 available_bytes=self.available,
             )

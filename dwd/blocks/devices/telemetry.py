@@ -10,19 +10,19 @@ from dwd.blocks.devices.space import Space
 from dwd.runtime.observability.metrics import Audience, Reading, counter, gauge, histogram
 
 ERRORS = counter(
-    "dwd.blocks.device_errors", "I/O errors of devices", "{error}", labels=("device",), needed_by=Audience.ON_CALL
+    "dwd.blocks.device_errors", "Device I/O errors", "{error}", labels=("device",), needed_by=Audience.ON_CALL
 )
 
 _SECONDS = histogram(
     "dwd.devices.operation.duration",
-    "Time of a read, or of a write until it is durable",
+    "Duration of a read, or of a write until it is durable",
     "s",
     labels=("device", "operation"),
     needed_by=Audience.ON_CALL,
 )
 _TRANSFERRED = counter(
     "dwd.devices.transferred",
-    "Bytes of fragments that were read or written",
+    "Fragment bytes read or written",
     "By",
     labels=("device", "operation"),
     needed_by=Audience.PLANNERS,
@@ -35,7 +35,7 @@ _USED = gauge(
 )
 _AVAILABLE = gauge(
     "dwd.devices.available",
-    "Space that clients can still fill, without the reserve",
+    "Space available for client data, excluding the reserve",
     "By",
     labels=("device",),
     needed_by=Audience.ON_CALL,

@@ -30,7 +30,7 @@ SHORT_SECONDS = 2.0
 
 _log = structlog.get_logger("dwd.blocks")
 _COMPACTED = metrics.counter(
-    "dwd.blocks.compacted", "Bytes of sparse volumes looked through", "By", needed_by=Audience.PLANNERS
+    "dwd.blocks.compacted", "Bytes of sparse volumes scanned by compaction", "By", needed_by=Audience.PLANNERS
 )
 
 
@@ -79,7 +79,7 @@ class CompactionWorker:
                 busy |= await self._step(device)
             except NoSpace as error:  # the others are not to wait for it; nothing is lost, and it is tried again
                 self._short = True
-                _log.warning("no room to compact a volume", device=hex_id(device.id), error=str(error))
+                _log.warning("not enough free space to compact a volume", device=hex_id(device.id), error=str(error))
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _step(self, device: Device) -> bool:

@@ -90,4 +90,4 @@ class BadFragmentWorker:
         try:
             await device.delete((finding.key,))
         except DwError as error:
-            _log.info("bad fragment stays", block=finding.key.block.hex(), error=error.message)
+            _log.info("bad fragment not removed", block=finding.key.block.hex(), error=error.message)

@@ -127,7 +127,11 @@ class BundleRewriter:
         if new.not_as_wanted and _losses_survived(new) < _losses_survived(source.owned.stored):
             self._store.discard((new,))
             self.unwritable.add(bucket.name)
-            raise Busy("blocks.rewrite_weaker", "a rewritten bundle would be less safe now", hint="bring devices back")
+            raise Busy(
+                "blocks.rewrite_weaker",
+                "rewriting the bundle now would reduce its redundancy",
+                hint="bring the devices back online",
+            )
         starts = accumulate((one.length for one in members[:-1]), initial=0)
         moved = tuple(replace(one, start=start) for one, start in zip(members, starts, strict=True))
         command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)

@@ -79,7 +79,7 @@ async def _placed(
     """Counts the blocks that are placed according to their layout."""
     layout = topology.layout_of(epoch)
     if layout is None:
-        raise Unavailable("blocks.layout_unknown", f"layout {epoch} is not known here")
+        raise Unavailable("blocks.layout_unknown", f"this node does not have layout {epoch}")
     slots = slots_of(layout, devices)
     if not slots:
         return found

@@ -38,7 +38,7 @@ OWNER_SECONDS = 30.0
 
 _REMOVED = metrics.counter(
     "dwd.blocks.orphans",
-    "Fragments removed because no block row names them",
+    "Fragments removed because no block references them",
     "{fragment}",
     needed_by=Audience.DEVELOPERS,
 )

@@ -89,7 +89,7 @@ class Presence:
             ]
             if gone:
                 names = sorted({hex_id(where[index]) for index in gone})
-                _log.warning("fragments are gone from where they were", block=owned.stored.block.hex(), devices=names)
+                _log.warning("fragments are missing from their devices", block=owned.stored.block.hex(), devices=names)
                 short.append((owned, without(owned.stored, gone)))
         return await self._name_missing(group, short)
 

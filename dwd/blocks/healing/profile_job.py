@@ -52,7 +52,7 @@ AT_ONCE = 2
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5
 
-SET, TELL, STORE = "set the policy", "tell the shards", "store anew"
+SET, TELL, STORE = "set the policy", "tell the shards", "store anew"  # stored text
 ARGUMENTS = frozenset({"bucket", "profile", "tier", "criticality", "fallback", "convert"})
 _FLAGS = {"yes": True, "no": False}
 
@@ -113,11 +113,11 @@ class ProfileKind:
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
-                f"bucket {row.name}: {_describe(row.policy, before)} becomes {_describe(policy, after)}",
+                f"bucket {row.name}: change from {_describe(row.policy, before)} to {_describe(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
-                f"a byte takes {before.profile.overhead:.2f} bytes on devices now, {after.profile.overhead:.2f} then",
-                f"{before.profile.losses_survived} losses are survived now, {after.profile.losses_survived} then",
-                "what it holds is stored anew, readable throughout" if convert else "what it holds stays as it is",
+                f"storage overhead: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
+                f"failures tolerated: {before.profile.losses_survived} now, {after.profile.losses_survived} afterwards",
+                "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
             warnings=_warnings(before, after),
             estimates=(await self._held(row.name, total),) if convert else (),
@@ -142,7 +142,9 @@ class ProfileKind:
             return
         walk = await self._pass(job, Walk())
         if walk.changed:
-            raise Unavailable("bucket.profile_left", f"{walk.changed} blocks were taken in meanwhile; looking again")
+            raise Unavailable(
+                "bucket.profile_left", f"{walk.changed} blocks were added during the conversion; checking again"
+            )
         if walk.unreadable_count:
             raise _unreadable(walk)
 
@@ -168,13 +170,13 @@ class ProfileKind:
         row = await self._bucket(job.arguments["bucket"])
         for group in self._meta.holders(row.name):
             await job.shard(group, UnsealBucket(bucket=row.name, bucket_epoch=row.epoch))
-        job.conclude(f"bucket {row.name} is written by {_words(row.policy)} from now on")
+        job.conclude(f"new writes to bucket {row.name} use {_words(row.policy)}")
 
     async def _present(self, job: RunningJob) -> Policy:
         """The bucket's policy, which is still this job's. Raises Conflict, NotFound."""
         row = await self._bucket(job.arguments["bucket"])
         if requested_policy(row.policy, job.arguments)[0] != row.policy:
-            raise Conflict("bucket.policy_changed", f"somebody gave bucket {row.name} another policy meanwhile")
+            raise Conflict("bucket.policy_changed", f"the policy of bucket {row.name} was changed concurrently")
         return policy_of(row, self._meta.view.topology())
 
     async def _reencode_all(self, job: RunningJob) -> None:
@@ -186,7 +188,7 @@ class ProfileKind:
             walk = replace(
                 walk, group=0, after="", changed=0, passes=walk.passes + 1, unreadable=(), unreadable_count=0
             )
-        job.conclude(f"{walk.stored:,} blocks, {format_bytes(walk.stored_bytes)}, stored anew")
+        job.conclude(f"re-encoded {walk.stored:,} blocks ({format_bytes(walk.stored_bytes)})")
 
     async def _pass(self, job: RunningJob, walk: Walk) -> Walk:
         """From where the walk stands over all rows of all shards that own keys of the bucket."""
@@ -282,7 +284,7 @@ class ProfileKind:
         """Reads the bucket from the control group. Raises NotFound, or Conflict while it is being deleted."""
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
         if row is None:
-            raise NotFound("objects.no_such_bucket", f"there is no bucket {name[:64]!r}")
+            raise NotFound("objects.no_such_bucket", f"bucket {name[:64]!r} not found")
         if row.state is not BucketState.ACTIVE:
             raise Conflict("meta.bucket_sealed", f"bucket {name} is being deleted")
         return row
@@ -291,7 +293,7 @@ class ProfileKind:
         objects = stored = 0
         async for held in usage(self._meta, [bucket], deadline=self._soon()):
             objects, stored = objects + held.objects, stored + held.stored
-        return f"{objects:,} objects, {format_bytes(stored)} in blocks; {rows:,} block rows to walk"
+        return f"{objects:,} objects, {format_bytes(stored)} in blocks; {rows:,} block rows to scan"
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -303,7 +305,7 @@ def requested_policy(policy: Policy, arguments: Mapping[str, str]) -> tuple[Poli
     """
     unknown = set(arguments) - ARGUMENTS
     if unknown:
-        raise InvalidArgument("bucket.arguments", f"bucket.profile takes no {', '.join(sorted(unknown))}")
+        raise InvalidArgument("bucket.arguments", f"bucket.profile does not accept {', '.join(sorted(unknown))}")
     tier, criticality = arguments.get("tier", ""), arguments.get("criticality", "")
     fallback, convert = arguments.get("fallback", ""), arguments.get("convert", "yes")
     for value, names, what in (
@@ -313,7 +315,7 @@ def requested_policy(policy: Policy, arguments: Mapping[str, str]) -> tuple[Poli
         (convert, _FLAGS, "convert"),
     ):
         if value and value not in names:
-            raise InvalidArgument("bucket.arguments", f"{what} is one of {', '.join(names)}, not {value[:40]!r}")
+            raise InvalidArgument("bucket.arguments", f"{what} must be one of {', '.join(names)}, not {value[:40]!r}")
     wish = replace(
         policy,
         profile=arguments.get("profile") or policy.profile,
@@ -334,19 +336,19 @@ def _words(policy: Policy) -> str:
 
 def _describe(policy: Policy, choice: Choice) -> str:
     words = _words(policy)
-    return words if choice.profile.scheme == policy.profile else f"{words} (that is {choice.profile.scheme})"
+    return words if choice.profile.scheme == policy.profile else f"{words} ({choice.profile.scheme})"
 
 
 def _warnings(before: Choice, after: Choice) -> tuple[str, ...]:
     found = []
     if after.profile.losses_survived < before.profile.losses_survived:
-        found.append("less is survived than now")
+        found.append("the new profile tolerates fewer failures")
     if after.shortfall:
         found.append(
-            f"{after.profile.name} {after.shortfall}: blocks are written by a weaker profile and upgraded later"
+            f"{after.profile.name} {after.shortfall}: blocks are written with a weaker profile and upgraded later"
         )
     if not after.profile.parity:
-        found.append("the loss of one device loses data")
+        found.append("losing one device causes data loss")
     return tuple(found)
 
 
@@ -354,6 +356,6 @@ def _unreadable(walk: Walk) -> Corrupt:
     named = ", ".join(walk.unreadable)
     return Corrupt(
         "bucket.blocks_unreadable",
-        f"{walk.unreadable_count} blocks cannot be read and stay as they are: {named}",
-        hint="bring devices back, or see `dwctl heal list`; then start it again",
+        f"{walk.unreadable_count} blocks are unreadable and were not converted: {named}",
+        hint="bring the devices back online, or check `dwctl heal list`; then start the job again",
     )

@@ -119,13 +119,15 @@ class Rebuilder:
     def _checked(self, order: RebuildOrder) -> Layout:
         """Return the layout of an order that can be carried out here."""
         if len(order.blocks) > ORDER_BLOCKS_MAX or not all(map(_well_formed, order.blocks)):
-            raise InvalidArgument("blocks.order_malformed", "an order names too many blocks, or impossible fragments")
+            raise InvalidArgument(
+                "blocks.order_malformed", "a rebuild request has too many blocks or invalid fragments"
+            )
         layout, known = self._topology.layout_of(order.layout_epoch), self._topology.devices()
         if layout is None or any(at.device not in known for block in order.blocks for at in block.make):
             raise Conflict(
                 "blocks.order_too_new",
-                f"layout {order.layout_epoch} or a device of the order is not known here",
-                hint="the repair is tried again by itself",
+                f"this node does not know layout {order.layout_epoch} or a device in the rebuild request",
+                hint="the repair is retried automatically",
             )
         return layout
 
@@ -221,7 +223,7 @@ class Rebuilder:
 
         async def read_back(device: DeviceId, reports: Mapping[FragmentKey, RebuiltBlock]) -> None:
             why: DwError = Corrupt(
-                "blocks.copy_unsound", f"the copy just written to device {hex_id(device)} cannot be read"
+                "blocks.copy_unsound", f"cannot read back the copy just written to device {hex_id(device)}"
             )
             try:
                 held = await self._fragments.held(device, [k.block for k in reports], verify=True, deadline=deadline)

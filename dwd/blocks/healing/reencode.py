@@ -36,7 +36,7 @@ Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
 
 _REENCODED = metrics.counter(
     "dwd.blocks.reencoded",
-    "Blocks stored anew under another profile",
+    "Blocks re-encoded with another profile",
     "{block}",
     labels=("scheme",),
     needed_by=Audience.PLANNERS,
@@ -79,7 +79,7 @@ class Reencoder:
             del views
         if (stored.length, stored.crc32c) != (old.length, old.crc32c):
             self._store.discard((stored,))
-            raise Corrupt("blocks.block_checksum", f"block {old.block.hex()} changed while it was stored anew")
+            raise Corrupt("blocks.block_checksum", f"block {old.block.hex()} changed during re-encoding")
         new = replace(
             old,
             block=stored.block,

@@ -236,7 +236,7 @@ class Repairer:
             else:
                 report = await self._others.rebuild(node, order, deadline=deadline)
         except DwError as error:
-            _log.info("an order to rebuild was not carried out", peer=hex_id(node), error=str(error))
+            _log.info("rebuild request failed", peer=hex_id(node), error=str(error))
             why, silent = wire.encode(error), isinstance(error, (Unavailable, DeadlineExceeded))
             refused, failed = RebuiltBlock(refusal=why), RebuiltBlock(failure=why)
             return [refused if silent and len(block.make) == 1 else failed for block in blocks]

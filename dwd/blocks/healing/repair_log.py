@@ -170,13 +170,13 @@ class RepairLog:
                 with self._db:
                     yield
             except apsw.Error as error:
-                raise _translated(error, "the ledger of repairs") from error
+                raise _translated(error, "the repair log") from error
 
 
 def _translated(error: apsw.Error, what: str) -> DwError:
     lacking = short_of(error)
     if lacking is not None:
-        return shortage(lacking, "using the ledger of repairs")
+        return shortage(lacking, "using the repair log")
     return StorageFailed("blocks.ledger", f"{what}: {error}")
 
 
@@ -197,12 +197,12 @@ def _open(path: str, vfs: str) -> apsw.Connection:
             _ = db.execute("SELECT count(*) FROM repairs").fetchone()
         except apsw.Error as error:
             if again or short_of(error) is not None:
-                raise _translated(error, "the ledger of repairs cannot be opened") from error
+                raise _translated(error, "cannot open the repair log") from error
             for suffix in ("", "-wal", "-shm"):
                 Path(path + suffix).unlink(missing_ok=True)
         else:
             return db
-    raise StorageFailed("blocks.ledger", "the ledger of repairs cannot be opened")
+    raise StorageFailed("blocks.ledger", "cannot open the repair log")
 
 
 def _values(entry: Entry) -> tuple[Any, ...]:

@@ -40,20 +40,20 @@ TURN_SECONDS = 2.0
 RATE_SECONDS = 10.0
 """What a rate is told over."""
 RECENT_MAX = 4_096
-AWAY = "devices are away or full"
+AWAY = "devices are unavailable or full"
 
 _REPAIRS = metrics.counter(
     "dwd.blocks.repairs",
-    "Blocks healed, by cause and outcome",
+    "Blocks repaired, by cause and outcome",
     "{block}",
     labels=("cause", "outcome"),
     needed_by=Audience.ON_CALL,
 )
 _READ = metrics.counter("dwd.blocks.repair.read", "Bytes read by repair", "By", needed_by=Audience.PLANNERS)
 _WRITTEN = metrics.counter(
-    "dwd.blocks.repair.written", "Bytes of fragments written by repair", "By", needed_by=Audience.ON_CALL
+    "dwd.blocks.repair.written", "Fragment bytes written by repair", "By", needed_by=Audience.ON_CALL
 )
-_SECONDS = metrics.histogram("dwd.blocks.repair.duration", "Time to heal a block", "s", needed_by=Audience.ON_CALL)
+_SECONDS = metrics.histogram("dwd.blocks.repair.duration", "Time to repair a block", "s", needed_by=Audience.ON_CALL)
 _log = structlog.get_logger("dwd.blocks")
 
 
@@ -163,7 +163,7 @@ class RepairWorker:
         parked = self._queue.park(item, error.code, error.message)
         self.healed.failures += 1
         _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
-        _log.warning("block could not be healed", block=item.block.hex(), cause=item.cause.value, error=str(error))
+        _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
         self._note(item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", parked.tries + 1)
 
     def _account(self, item: Item, owned: OwnedBlock, account: RepairResult, began: float) -> None:

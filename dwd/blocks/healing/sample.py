@@ -45,7 +45,7 @@ SAMPLE_FACTOR = 2
 
 _PROVED = metrics.counter(
     "dwd.blocks.sampled",
-    "Blocks decoded end to end by the sample, by outcome",
+    "Sampled blocks decoded end to end, by outcome",
     "{block}",
     labels=("outcome",),
     needed_by=Audience.AUDITORS,
@@ -143,13 +143,15 @@ class SampleWorker:
             odd = odd_fragments(scheme, looked.sound, row.length, row.crc32c)
             if odd is None:
                 _PROVED.add(1, outcome="undecided")
-                _log.error("no choice of a sampled block's fragments gives the block", block=row.block.hex())
+                _log.error(
+                    "sampled block cannot be decoded from any combination of its fragments", block=row.block.hex()
+                )
                 return False
             looked.bad.extend(odd)
         if looked.bad:  # whoever deleted or moved the block meanwhile changed its row: the report then comes to nothing
             for index in looked.bad:
                 self._reports.add(row, Owner(bucket=owned.bucket, key=owned.key), index, "sample")
-            _log.warning("a sampled block is not what it should be", block=row.block.hex(), fragments=looked.bad)
+            _log.warning("sampled block failed verification", block=row.block.hex(), fragments=looked.bad)
         _PROVED.add(1, outcome="bad" if looked.bad else "sound")
         return not looked.bad
 

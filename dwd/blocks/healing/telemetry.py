@@ -12,31 +12,33 @@ from dwd.runtime.observability.metrics import Audience, Reading, gauge
 
 _EXPOSED = gauge(
     "dwd.blocks.exposed.age",
-    "Age of the oldest block that is one loss from unreadable",
+    "Age of the oldest block that is one failure away from being unreadable",
     "s",
     needed_by=Audience.ON_CALL,
 )
 _BYTES = gauge(
     "dwd.blocks.heal.todo",
-    "Bytes of fragments to be written, by urgency",
+    "Fragment bytes left to write, by urgency",
     "By",
     labels=("urgency",),
     needed_by=Audience.ON_CALL,
 )
 _BLOCKS = gauge(
     "dwd.blocks.heal.blocks",
-    "Blocks to be healed or moved, by urgency",
+    "Blocks to repair or move, by urgency",
     "{block}",
     labels=("urgency",),
     needed_by=Audience.ON_CALL,
 )
 _PROGRESS = gauge(
     "dwd.blocks.heal.progress",
-    "Share of the rebuild under way that is done, without moves; 1 when there is none",
+    "Completed fraction of the current rebuild, excluding moves; 1 if there is no rebuild",
     "1",
     needed_by=Audience.ON_CALL,
 )
-_PARKED = gauge("dwd.blocks.heal.parked", "Blocks that could not be healed", "{block}", needed_by=Audience.ON_CALL)
+_PARKED = gauge(
+    "dwd.blocks.heal.parked", "Blocks whose repair failed and is deferred", "{block}", needed_by=Audience.ON_CALL
+)
 
 
 def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int], clock: Clock) -> Callable[[], None]:

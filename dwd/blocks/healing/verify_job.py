@@ -85,15 +85,17 @@ class VerifyKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         if set(arguments) - {PAGES} or arguments.get(PAGES, NO) not in {YES, NO}:
-            raise InvalidArgument("verify.arguments", f"cluster.verify takes {PAGES}={YES} or {PAGES}={NO}")
+            raise InvalidArgument("verify.arguments", f"cluster.verify accepts {PAGES}={YES} or {PAGES}={NO}")
         deadline = self._clock.monotonic() + PAGE_SECONDS
         blocks = 0
         for group in self._meta.shards():
             blocks += (await self._meta.read_group(group, GetCounts(), deadline=deadline)).blocks
-        checked = "read and check every fragment" if arguments.get(PAGES) == YES else "ask for every fragment"
+        checked = (
+            "read and verify every fragment" if arguments.get(PAGES) == YES else "check the presence of every fragment"
+        )
         return JobPlan(
             steps=("count",),
-            lines=(f"{checked} on every device; what is missing or bad is handed to repair",),
+            lines=(f"{checked} on every device; missing or bad fragments are queued for repair",),
             estimates=(f"{blocks:,} blocks",),
             total=blocks,
             unit="blocks",

@@ -306,7 +306,7 @@ class Walker:
         fragments = parse_scheme(row.profile).fragments
         layout = self._topology.layout_of(row.layout_epoch)
         if layout is None:
-            _log.warning("block of an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
+            _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
             return None
         try:
             where = locations(self._topology, row)

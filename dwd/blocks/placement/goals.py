@@ -14,8 +14,11 @@ GOAL = Setting(
     kind=OneOf({goal.value: goal for goal in Goal}),
     default=Goal.NONE,
     per=Level.BUCKET,
-    affects="Objects must survive the loss of any one domain of this kind. The profile auto chooses accordingly. A "
-    "write that would not survive is refused, unless its bucket allows a fallback. Stored objects stay as they are.",
+    affects=(
+        "Objects must survive the loss of any one failure domain of this kind. The auto profile is chosen "
+        "accordingly. A write that does not meet the goal is rejected, unless its bucket allows a fallback. "
+        "Existing objects are not changed."
+    ),
     portable=False,
 )
 

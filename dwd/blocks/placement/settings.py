@@ -13,7 +13,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 class _Profile(Kind[str]):
     @property
     def allowed(self) -> str:
-        return f"{AUTO} or another profile of `dwctl profile list`"
+        return f"{AUTO} or another profile from `dwctl profile list`"
 
     def parse(self, text: str) -> str:
         text = text.lower()
@@ -31,23 +31,27 @@ AUTOMATIC_LAYOUT = Setting(
     name="layout.automatic",
     kind=SWITCH,
     default=True,
-    affects="With on, the layout follows the devices as they come and go, and data moves. With off, a new layout is "
-    "only staged, and waits for `dwctl layout apply`.",
+    affects=(
+        "With on, the layout is updated and data is moved automatically when devices are added or removed. With "
+        "off, a new layout is only staged until you run `dwctl layout apply`."
+    ),
     portable=False,
 )
 DEFAULT_PROFILE = Setting(
     name="blocks.default_profile",
     kind=_Profile(),
     default=AUTO,
-    affects="New buckets get this profile unless they name one. Existing buckets keep theirs.",
+    affects="Default profile for new buckets. Existing buckets are not changed.",
 )
 CLASS_PLACES = {
     name: Setting(
         name=f"storage_class.{name}",
         kind=OrWord(_ProfileOrTier(), "default"),
         default=None,
-        affects=f"Objects that enter the storage class {name} are stored under this profile. "
-        "`dwctl storage-class set --remote` keeps them in a depot on another server instead.",
+        affects=(
+            f"Profile for objects that enter the storage class {name}. Use `dwctl storage-class set --remote` to "
+            "store them in a remote tier instead."
+        ),
     )
     for name in STORAGE_CLASSES
     if name != STANDARD

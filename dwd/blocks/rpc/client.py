@@ -207,7 +207,7 @@ class RemoteFragments:
     def _left_ms(self, deadline: float) -> int:
         left = int((deadline - self._clock.monotonic()) * 1000)
         if left <= 0:
-            raise DeadlineExceeded("blocks.deadline", "no time left to reach the node")
+            raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the node was contacted")
         return min(left, 0xFFFFFFFF)
 
 
@@ -279,7 +279,7 @@ class _Answer(asyncio.Future[T]):
 
 def _unanswered(moved: Callable[[], bool], _: Pending[Pieces, None, Any], why: DwError) -> DwError:
     if isinstance(why, DeadlineExceeded):
-        return DeadlineExceeded("blocks.deadline", "the node did not answer in time")
+        return DeadlineExceeded("blocks.deadline", "the node did not respond in time")
     return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}", rerouted=moved())
 
 

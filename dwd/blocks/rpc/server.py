@@ -52,7 +52,7 @@ class FragmentServer:
     def __init__(self, local: LocalFragments, clock: Clock, *, limits: ServerLimits = STREAM_LIMITS) -> None:
         self.local, self.clock, self._limits = local, clock, limits
         self._received_bytes = 0
-        self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="fragments of repair")
+        self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="repair fragments")
 
     def add_to(self, server: RpcServer, bulk: BulkListener | None = None) -> None:
         """Registers the service before the server starts. With `bulk` it offers bulk sockets too."""
@@ -91,7 +91,7 @@ class FragmentServer:
     def _receiving(self, size: int) -> Iterator[None]:
         """Raises Busy."""
         if self._received_bytes + size > RECEIVED_BYTES_MAX:
-            raise Busy("blocks.server_full", f"{self._received_bytes} bytes are being written")
+            raise Busy("blocks.server_full", f"too much data in flight: {self._received_bytes} bytes are being written")
         self._received_bytes += size
         try:
             yield
@@ -115,7 +115,7 @@ class FragmentServer:
         deadline = self.deadline(request.left_ms)
         match request.op:
             case wire.Op.PUT | wire.Op.GET:
-                raise InvariantViolation("puts and gets have ways of their own")
+                raise InvariantViolation("puts and gets are handled separately")
             case wire.Op.DELETE:
                 await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
                 return wire.done_response()
@@ -159,7 +159,7 @@ class _Requests:
 
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
         if isinstance(error, (struct.error, IndexError)):
-            return wire.error_response(InvalidArgument("blocks.request", "a fragment request is cut short"))
+            return wire.error_response(InvalidArgument("blocks.request", "a fragment request is truncated"))
         if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
             return wire.error_response(error)
         _log.error("fragment request failed", op=bytes(request[:1]).hex(), exc_info=error)

@@ -126,7 +126,7 @@ def decode_request(raw: Buffer) -> Request:
         op, device, left_ms = _REQUEST.unpack_from(raw)
         return Request(Op(op), DeviceId(device), left_ms, memoryview(raw)[_REQUEST.size :])
     except (struct.error, ValueError) as error:
-        raise InvalidArgument("blocks.request", "not a fragment request") from error
+        raise InvalidArgument("blocks.request", "invalid fragment request") from error
 
 
 def decode_put(request: Request) -> PutFragment:
@@ -167,7 +167,7 @@ def decode_delete(request: Request) -> Sequence[FragmentKey]:
 def decode_copies(request: Request) -> list[CopyKey]:
     raw = request.body
     if len(raw) % _COPY.size:
-        raise InvalidArgument("blocks.request", "a list of copies is cut short")
+        raise InvalidArgument("blocks.request", "a list of copies is truncated")
     return [CopyKey(FragmentKey(BlockId(block), index), copy) for block, index, copy in _COPY.iter_unpack(raw)]
 
 
@@ -238,7 +238,7 @@ def decode_response(raw: Buffer) -> memoryview:
     """What follows the status. Raises the error it carries, Corrupt."""
     view = memoryview(raw)
     if not view:
-        raise Corrupt("blocks.response", "an empty answer")
+        raise Corrupt("blocks.response", "empty response")
     if view[0] == _TIMED[0]:
         return view[1 + _LENGTH.size :]
     if view[0]:

@@ -30,7 +30,7 @@ class Context:
             if any(len(value) > VALUE_CHARS_MAX for value in found):
                 raise InvalidArgument(
                     "access.value_too_long",
-                    f"The policy of the bucket asks for {key}, whose value is too long to be judged.",
+                    f"The bucket policy uses {key}, whose value is too long to evaluate.",
                     hint=f"send at most {VALUE_CHARS_MAX} characters",
                     key=key[:128],
                 )

@@ -32,17 +32,17 @@ from dwd.objects.access.public import NOTHING_BLOCKED, PublicAccessBlock
 class Reason(Enum):
     """What settled it, for people."""
 
-    KEEPS_POLICY = "the bucket's owner may always see, replace and remove its policy"
-    POLICY_DENIES = "the bucket's policy denies it"
-    KEPT_PRIVATE = "the bucket's policy is public, and its public access block then lets in nobody but the owner"
-    OWNS_BUCKET = "the bucket is theirs"
-    OWNS_OBJECT = "the object is theirs"
-    OWNS_UPLOAD = "the upload is theirs"
-    ADMINISTRATOR = "they are an administrator"
-    POLICY_ALLOWS = "the bucket's policy allows it"
-    BUCKET_ACL = "the bucket's access control list grants it"
-    OBJECT_ACL = "the object's access control list grants it"
-    NOT_ALLOWED = "nothing allows it"
+    KEEPS_POLICY = "the bucket owner can always read, replace and delete the bucket policy"
+    POLICY_DENIES = "the bucket policy denies it"
+    KEPT_PRIVATE = "the bucket policy is public, so the public access block restricts access to the owner"
+    OWNS_BUCKET = "the caller owns the bucket"
+    OWNS_OBJECT = "the caller owns the object"
+    OWNS_UPLOAD = "the caller owns the upload"
+    ADMINISTRATOR = "the caller is an administrator"
+    POLICY_ALLOWS = "the bucket policy allows it"
+    BUCKET_ACL = "the bucket ACL grants it"
+    OBJECT_ACL = "the object ACL grants it"
+    NOT_ALLOWED = "no policy or ACL allows it"
 
 
 @frozen(kw_only=False)

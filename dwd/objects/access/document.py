@@ -47,7 +47,10 @@ class PolicyField:
     """Explains and tries policies for `dwctl validate`."""
 
     name = FIELD
-    about = "A bucket's policy. A test takes it for the first bucket that it names, and does not look users up."
+    about = (
+        "A bucket policy. A test validates it against the first bucket in the policy and does not check that "
+        "users exist."
+    )
     accepts = tuple((rule.name.lower(), rule.value) for rule in PolicyRule)
 
     def check(self, text: str) -> None:
@@ -119,7 +122,7 @@ def _scans(document: str) -> int:
 def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        raise ValueError("a name is given twice")
+        raise ValueError("duplicate key")
     return found
 
 
@@ -135,8 +138,8 @@ def _read_statement(given: dict[str, object], number: int, bucket: str, *, varia
     if allows and others:
         raise malformed(
             PolicyRule.PRINCIPAL,
-            "Allow with NotPrincipal is not supported: it would let in everybody else",
-            hint="allow Principal, and deny NotPrincipal",
+            "Allow with NotPrincipal is not supported: it would grant access to everyone else",
+            hint="use Principal with Allow, or NotPrincipal with Deny",
         )
     listed, other_actions = _either(given, "Action")
     named = [actions_like(text) for text in dict.fromkeys(_texts(listed, "action"))]
@@ -198,7 +201,7 @@ def _refuse_idle(named: list[frozenset[Action]], resources: tuple[str, ...], con
             raise malformed(
                 PolicyRule.RESOURCE,
                 "Action does not apply to any resource(s) in statement",
-                hint="objects are arn:aws:s3:::BUCKET/*, the bucket itself is arn:aws:s3:::BUCKET",
+                hint="use arn:aws:s3:::BUCKET/* for objects and arn:aws:s3:::BUCKET for the bucket",
             )
         for condition in conditions:
             if not goes_with(condition.key, actions):

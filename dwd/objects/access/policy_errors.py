@@ -19,17 +19,17 @@ class PolicyRule(Enum):
     """Names a rule, and says what it allows."""
 
     SIZE = f"at most {POLICY_BYTES_MAX:,} bytes"
-    JSON = "one JSON object in UTF-8 that begins with { and repeats no name"
+    JSON = "one UTF-8 JSON object that starts with { and has no duplicate keys"
     PATTERN = "only a few patterns with a ? between two *"
-    VERSION = "the Version 2012-10-17 or 2008-10-17"
+    VERSION = "Version 2012-10-17 or 2008-10-17"
     GRAMMAR = (
         "statements with an Effect (Allow or Deny), Principal, Action and Resource, and optionally Sid and Condition"
     )
     PRINCIPAL = '"*", existing users as arn:aws:iam:::user/NAME, or services; NotPrincipal only with Deny'
-    ACTION = "actions of S3, like s3:GetObject or s3:Get*"
+    ACTION = "S3 actions, such as s3:GetObject or s3:Get*"
     RESOURCE = "arn:aws:s3:::BUCKET for actions on this bucket, arn:aws:s3:::BUCKET/KEYS for actions on its objects"
-    CONDITION = "operators of IAM with values of their type, on keys that the actions have"
-    VARIABLE = "variables that are condition keys, like ${aws:username}"
+    CONDITION = "IAM condition operators with values of the matching type, on keys that the actions support"
+    VARIABLE = "variables that are condition keys, such as ${aws:username}"
 
 
 def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | int) -> InvalidArgument:

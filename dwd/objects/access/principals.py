@@ -98,6 +98,6 @@ def _invalid(given: object) -> Exception:
     return malformed(
         PolicyRule.PRINCIPAL,
         "Invalid principal in policy",
-        hint='write "*", a user as arn:aws:iam:::user/NAME, or a service; there are no roles',
+        hint='use "*", a user as arn:aws:iam:::user/NAME, or a service; IAM roles are not supported',
         principal=str(given)[:128],
     )

@@ -118,4 +118,4 @@ def _read(text: str | bytes) -> Any:
 
 
 def _damaged() -> Corrupt:
-    return Corrupt("access.acl_damaged", "a stored access control list cannot be read")
+    return Corrupt("access.acl_damaged", "a stored access control list is corrupt")

@@ -41,14 +41,14 @@ def require(role: TokenRole, scopes: tuple[TokenScope, ...], need: Need, bucket:
     if role not in ROLES[need]:
         raise PermissionDenied(
             "rest.role",
-            f"a token of the role {role.name.lower()} may not {need.value} objects",
-            hint=f"use one of {' or '.join(roles_for(need))}",
+            f"a token with the role {role.name.lower()} is not allowed to {need.value} objects",
+            hint=f"use a token with the role {' or '.join(roles_for(need))}",
         )
     if scopes and not any(covers(scope, need, bucket, start) for scope in scopes):
         raise PermissionDenied(
             "rest.scope",
-            f"the token may not {need.value} here",
-            hint="it reaches " + ", ".join(f"{scope.bucket}/{scope.prefix}*" for scope in scopes),
+            f"the token is not allowed to {need.value} this bucket or prefix",
+            hint="the token is limited to " + ", ".join(f"{scope.bucket}/{scope.prefix}*" for scope in scopes),
         )
 
 

@@ -55,10 +55,12 @@ class EmptyingKind:
         return JobPlan(
             steps=("delete",),
             lines=tuple(_lines(listing, bucket)),
-            warnings=("the bucket's other regions delete them too",) if self._meta.view.federation() else (),
+            warnings=("the objects are also deleted in the bucket's other regions",)
+            if self._meta.view.federation()
+            else (),
             estimates=(
                 f"{amount}, {format_bytes(found.size)}",
-                *((f"at least {found.locked:,} of them are locked, and stay",) if found.locked else ()),
+                *((f"at least {found.locked:,} of them are locked and will be kept",) if found.locked else ()),
             ),
             total=found.count if found.whole else 0,
             unit=_unit(listing, bucket),
@@ -83,7 +85,9 @@ class EmptyingKind:
         left = await listing.glance(bucket)
         verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
         newer = (
-            f"; {'' if left.whole else 'over '}{left.count:,} were written meanwhile, and stay" if left.count else ""
+            f"; {'' if left.whole else 'over '}{left.count:,} were written during the job and were kept"
+            if left.count
+            else ""
         )
         done, total = (row.done, row.total) if row else (0, 0)
         # What a runner deleted just before it died was never reported.
@@ -96,7 +100,7 @@ class EmptyingKind:
     async def _wait_for_regions(self, job: RunningJob, bucket: str, until: int) -> None:
         limit = self._clock.monotonic() + REGIONS_SECONDS
         while (pending := await self._senders(bucket, until)) and self._clock.monotonic() < limit:
-            await job.report(blocker=f"earlier writes from {first_few(pending)} may still arrive")
+            await job.report(blocker=f"earlier writes from {first_few(pending)}, which may still arrive")
             await job.wait(LOOK_SECONDS)
 
     def _listing(self, arguments: Mapping[str, str]) -> Listing:
@@ -121,8 +125,8 @@ def require_possible(view: ControlView, bucket: BucketRow) -> None:
     if view.pact(bucket.name):
         raise SafetyRefused(
             "emptying.strong_bucket",
-            f"bucket {bucket.name} is `strong`: its regions vote on every key, so keys cannot go in batches",
-            hint=f"first say `dwctl geo bucket {bucket.name} --consistency local`",
+            f"bucket {bucket.name} uses `strong` consistency, which does not support bulk deletion",
+            hint=f"run `dwctl geo bucket {bucket.name} --consistency local` first",
         )
 
 
@@ -133,22 +137,24 @@ def _unit(listing: Listing, bucket: BucketRow) -> str:
 def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
     spec = listing.spec
     if listing.marking(bucket) is Versioning.OFF:
-        versions = "" if bucket.versioning is Versioning.OFF else ", with all its versions and delete markers"
-        yield f"delete for good every object in {spec.place}{versions}"
+        versions = "" if bucket.versioning is Versioning.OFF else ", including all versions and delete markers"
+        yield f"permanently delete every object in {spec.place}{versions}"
     else:
-        yield f"put a delete marker on every object in {spec.place}; earlier versions stay"
+        yield f"put a delete marker on every object in {spec.place}; earlier versions are kept"
         if bucket.versioning is Versioning.SUSPENDED:
-            yield 'versioning is suspended, so the versions called "null" are lost'
+            yield 'versioning is suspended, so "null" versions are permanently deleted'
     if spec.all_versions:
-        yield "abort the open uploads there"
-    yield "what is written after the job has begun stays"
+        yield "abort incomplete multipart uploads there"
+    yield "objects written after the job starts are kept"
 
 
 def _locked(ended: Progress) -> Conflict:
     named = f": {'; '.join(ended.locks)}" if ended.locks else ""
     return Conflict(
         "emptying.locked",
-        f"all is deleted but {ended.refused:,} versions, which are locked or hide locked ones{named}",
-        hint="start it again once the locks have ended, or lift legal holds and governance with an S3 client; "
-        "`dwctl compliance classes` shows what data classes keep",
+        f"deleted everything except {ended.refused:,} versions that are locked or hide locked versions{named}",
+        hint=(
+            "run the job again after the locks expire, or remove legal holds and governance retention with an S3 "
+            "client; see `dwctl compliance classes` for data class retention"
+        ),
     )

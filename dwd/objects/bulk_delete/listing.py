@@ -54,7 +54,7 @@ class Listing:
         row = (await self.meta.read(GetBucket(name=self.spec.bucket), deadline=self.soon())).bucket
         if row is None or row.state is not BucketState.ACTIVE:
             raise NotFound(
-                "objects.no_such_bucket", f"there is no bucket {self.spec.bucket}", hint="see `dwctl bucket list`"
+                "objects.no_such_bucket", f"bucket {self.spec.bucket} not found", hint="see `dwctl bucket list`"
             )
         return row
 
@@ -65,8 +65,8 @@ class Listing:
         if row.created != created:
             raise Conflict(
                 "emptying.another_bucket",
-                f"bucket {row.name} was deleted and made anew since the job was started",
-                hint="start the job again if the new bucket is meant",
+                f"bucket {row.name} was deleted and re-created after the job started",
+                hint="start the job again to apply it to the new bucket",
             )
         return row
 

@@ -39,7 +39,7 @@ async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
     """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
     stamps = [(await job.shard(group, HoldFence())).stamp for group in listing.meta.holders(listing.spec.bucket)]
     if not stamps:
-        raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+        raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     return max(stamps)
 
 
@@ -55,9 +55,9 @@ def _still_arriving(view: ControlView, bucket: str, job: JobId) -> str:
         if other.kind == "backup.restore" and other.job < job:
             said = {one.name: one.value for one in other.arguments}
             if (said.get("to_bucket") or said.get("bucket", "")) in {"", bucket}:
-                return f"the restore {job_name(other.job)} may still put objects into {bucket}"
+                return f"restore job {job_name(other.job)} may still write objects to {bucket}"
     if (federation := view.federation()) and open_seeding(view, federation.own, view.replication(bucket), bucket):
-        return f"other regions are still sending the older objects of {bucket}"
+        return f"other regions are still sending existing objects of {bucket}"
     return ""
 
 

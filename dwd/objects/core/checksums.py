@@ -88,7 +88,7 @@ def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Ch
     """
     if kind not in _POLYNOMIALS:
         raise InvalidArgument(
-            "objects.checksum_not_combinable", f"{kind.value} of a whole object cannot be made from its parts"
+            "objects.checksum_not_combinable", f"a full-object {kind.value} cannot be computed from part checksums"
         )
     width, _ = _POLYNOMIALS[kind]
     total = 0
@@ -119,7 +119,7 @@ def _raw(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except binascii.Error as error:
-        raise InvalidArgument("objects.invalid_part", f"not a base64 checksum: {text[:40]!r}") from error
+        raise InvalidArgument("objects.invalid_part", f"{text[:40]!r} is not a valid base64 checksum") from error
 
 
 def _shift(kind: ChecksumKind, value: int, length: int) -> int:

@@ -69,8 +69,8 @@ def decode_rules(document: bytes) -> ContentRules:
             values = {_ATTRIBUTES[name]: value for name, value in found.items()}
             return ContentRules(**{**values, "types": tuple(values.get("types", ()))})
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        raise Corrupt("objects.rules_damaged", "the bucket's document of rules cannot be read") from error
-    raise VersionRefused("objects.rules_form", "the bucket has rules that this version does not know")
+        raise Corrupt("objects.rules_damaged", "the bucket's validation rules are corrupt") from error
+    raise VersionRefused("objects.rules_form", "the bucket has validation rules that this version does not support")
 
 
 def without(rules: ContentRules, names: Iterable[str]) -> ContentRules:
@@ -79,6 +79,6 @@ def without(rules: ContentRules, names: Iterable[str]) -> ContentRules:
     for name in names:
         if name not in _ATTRIBUTES:
             known = ", ".join(_ATTRIBUTES)
-            raise InvalidArgument("objects.no_such_rule", f"there is no rule {name[:32]!r}", hint=f"there are {known}")
+            raise InvalidArgument("objects.no_such_rule", f"unknown rule {name[:32]!r}", hint=f"use one of {known}")
         defaults[_ATTRIBUTES[name]] = getattr(NO_RULES, _ATTRIBUTES[name])
     return replace(rules, **defaults)

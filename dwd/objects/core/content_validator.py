@@ -59,7 +59,9 @@ class ContentValidator:
         if not self.looks_inside:
             return
         if _encoding(headers) not in ENCODINGS:
-            raise _broken("object.content-encoding", TYPES if self.rules.types else SCHEMA, "no encoding but gzip")
+            raise _broken(
+                "object.content-encoding", TYPES if self.rules.types else SCHEMA, "no encoding other than gzip"
+            )
         if self.rules.types and not is_allowed(essence(headers.content_type), self.rules.types):
             raise self._wrong_type("object.content-type")
 
@@ -67,7 +69,7 @@ class ContentValidator:
         """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
         self.admit(key, headers)
         if self.looks_inside and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
-            allowed = "objects under a customer's key only in one piece: what is in parts could not be looked at"
+            allowed = "SSE-C objects only as single-part uploads, because encrypted parts cannot be inspected"
             raise _broken("object.encryption", TYPES if self.rules.types else SCHEMA, allowed)
 
     def admit_size(self, size: int) -> None:
@@ -126,7 +128,7 @@ def _plain(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> byte
         plain = b""
     cut = rule == SCHEMA and len(plain) < at_most and (not unpacking.eof or unpacking.unused_data)
     if not plain or cut:
-        raise _broken("object.content", rule, "bytes that are packed as their content-encoding says")
+        raise _broken("object.content", rule, "only content that matches its content-encoding")
     return plain
 
 
@@ -135,4 +137,4 @@ def _broken(field: str, rule: str, allowed: str, **facts: str) -> InvalidArgumen
 
 
 def _message(rule: str, allowed: str) -> str:
-    return f"The bucket's rule {rule} takes {allowed}."
+    return f"The bucket rule {rule} accepts {allowed}."

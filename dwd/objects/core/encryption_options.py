@@ -40,4 +40,4 @@ def decode_options(document: bytes) -> EncryptionOptions:
             key_id=kept["key_id"], bucket_key=kept["bucket_key"], blocks_customer_keys=kept["blocks_customer_keys"]
         )
     except (ValueError, TypeError, KeyError) as error:
-        raise Corrupt("objects.encryption_options", "the encryption options of a bucket cannot be read") from error
+        raise Corrupt("objects.encryption_options", "the bucket's encryption options are corrupt") from error

@@ -96,9 +96,9 @@ class Frames:
             told = zstandard.get_frame_parameters(frame).content_size
             plain = decompressor.decompress(frame, max_output_size=wanted) if told == wanted else b""
         except zstandard.ZstdError as error:
-            raise Corrupt("objects.frame_damaged", "a compressed frame cannot be unpacked") from error
+            raise Corrupt("objects.frame_damaged", "cannot decompress a frame") from error
         if len(plain) != wanted:
-            raise Corrupt("objects.frame_damaged", f"a frame holds {len(plain)} bytes, not {wanted}")
+            raise Corrupt("objects.frame_damaged", f"a frame contains {len(plain)} bytes, expected {wanted}")
         return plain
 
 
@@ -125,4 +125,4 @@ def read_table(table: Buffer, *, plain_length: int, stream_length: int) -> Frame
 
 
 def _damaged() -> Corrupt:
-    return Corrupt("objects.frame_table_damaged", "the table of a compressed block does not fit the block")
+    return Corrupt("objects.frame_table_damaged", "the frame table of a compressed block does not match the block")

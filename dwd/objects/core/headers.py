@@ -27,8 +27,8 @@ def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
     if used > USER_METADATA_BYTES_MAX:
         raise InvalidArgument(
             "objects.metadata_too_large",
-            f"user metadata of {used} bytes is larger than {USER_METADATA_BYTES_MAX}",
-            hint="names and values together count",
+            f"user metadata is {used} bytes; the limit is {USER_METADATA_BYTES_MAX}",
+            hint="shorten the metadata; both names and values count",
             limit=USER_METADATA_BYTES_MAX,
         )
     more = _more(headers, initiator)

@@ -126,7 +126,7 @@ def decode_rules(document: bytes) -> Rules:
         rules = tuple(_rule(one) for one in found["rules"])
         return Rules(rules=rules, small_objects=SmallObjects(found.get("small_objects", "")))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        raise Corrupt("objects.lifecycle_damaged", "the bucket's lifecycle rules cannot be read") from error
+        raise Corrupt("objects.lifecycle_damaged", "the bucket's lifecycle configuration is corrupt") from error
 
 
 def _plain(value: Any) -> Any:

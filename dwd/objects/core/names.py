@@ -20,12 +20,12 @@ _RESERVED_ENDS = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 
 _BUCKET_RULES = (
     length(3, 63),
-    form("a-z, 0-9, '-' and '.', beginning and ending with a letter or digit", r"[a-z0-9][a-z0-9.-]*[a-z0-9]"),
-    Rule(name="form", allowed="no two dots in a row", holds=lambda name: ".." not in name),
+    form("a-z, 0-9, '-' and '.', starting and ending with a letter or digit", r"[a-z0-9][a-z0-9.-]*[a-z0-9]"),
+    Rule(name="form", allowed="no consecutive dots", holds=lambda name: ".." not in name),
     Rule(name="form", allowed="no IP address", holds=lambda name: _ADDRESS.fullmatch(name) is None),
     Rule(
         name="reserved",
-        allowed=f"no name that begins with {' '.join(_RESERVED_STARTS)} or ends in {' '.join(_RESERVED_ENDS)}",
+        allowed=f"no name that starts with {' '.join(_RESERVED_STARTS)} or ends with {' '.join(_RESERVED_ENDS)}",
         holds=lambda name: not name.startswith(_RESERVED_STARTS) and not name.endswith(_RESERVED_ENDS),
     ),
 )
@@ -35,7 +35,7 @@ _BUCKET_REFUSAL = Refusal(
 BUCKET_NAME = declare(
     TextField(
         name="bucket.name",
-        about="The name of a bucket, for S3 and everywhere else.",
+        about="The name of a bucket, in S3 and all other APIs.",
         rules=_BUCKET_RULES,
         refusal=_BUCKET_REFUSAL,
     )
@@ -43,10 +43,10 @@ BUCKET_NAME = declare(
 NEW_BUCKET_NAME = declare(
     TextField(
         name="bucket.new-name",
-        about="The name of a bucket to be made: it can be part of a host name.",
+        about="The name of a new bucket. It must be usable in a host name.",
         rules=(
             *_BUCKET_RULES,
-            Rule(name="form", allowed="no '-' beside a dot", holds=lambda name: ".-" not in name and "-." not in name),
+            Rule(name="form", allowed="no '-' next to a dot", holds=lambda name: ".-" not in name and "-." not in name),
         ),
         refusal=_BUCKET_REFUSAL,
     )
@@ -61,7 +61,7 @@ _REFUSALS = {
 KEY = declare(
     TextField(
         name="object.key",
-        about="The key by which an object is asked for.",
+        about="The key used to look up an object.",
         rules=_RULES,
         refusal=_REFUSAL,
         refusals=_REFUSALS,
@@ -93,5 +93,7 @@ def parse_version(name: str) -> int:
     if name == NULL:
         return NULL_VERSION
     if _STAMP.fullmatch(name) is None or not LATEST < int(name, 16) < DISPLACED:
-        raise InvalidArgument("objects.invalid_version", "Invalid version id specified", hint="take one of a listing")
+        raise InvalidArgument(
+            "objects.invalid_version", "Invalid version id specified", hint="use a version id from a listing"
+        )
     return int(name, 16)

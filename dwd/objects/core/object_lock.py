@@ -42,7 +42,7 @@ def decode_rule(document: bytes) -> LockRule | None:
         return LockRule()
     count = parse_number(words[2]) if len(words) == 4 else None
     if count is None or words[0] != "enabled" or words[1] not in _MODES or words[3] not in _DAYS:
-        raise Corrupt("objects.lock_damaged", "the bucket's document of object lock cannot be read")
+        raise Corrupt("objects.lock_damaged", "the bucket's object lock configuration is corrupt")
     return LockRule(mode=_MODES[words[1]], count=count, unit=words[3])
 
 

@@ -31,7 +31,7 @@ SAMPLES = 4
 """A block is tried on this many samples of it first: bytes that are packed already cost a hundredth of a try."""
 
 if sealed_length(BLOCK_BYTES) > PACKED_BLOCK_BYTES_MAX:
-    raise InvariantViolation("a sealed block must fit its limit")
+    raise InvariantViolation("an encrypted block must fit its limit")
 
 _PACKED_TYPES = (
     "audio/",
@@ -113,9 +113,9 @@ class PackedBlock:
     def __init__(self, *, packing: int, length: int, plain_length: int, position: int, cipher: AESGCM | None) -> None:
         """Raises VersionRefused for a packing that is not known, Corrupt where the lengths cannot be."""
         if packing & ~_KNOWN:
-            raise VersionRefused("objects.packing_unknown", f"a block is packed in a way unknown here ({packing})")
+            raise VersionRefused("objects.packing_unknown", f"a block has an unknown packing format ({packing})")
         if bool(packing & SEALED) != (cipher is not None):
-            raise Corrupt("objects.sealing_differs", "an object and its block do not agree on whether it is sealed")
+            raise Corrupt("objects.sealing_differs", "the encryption state of an object does not match its block")
         self._length, self._plain_length = length, plain_length
         self._is_compressed = bool(packing & ZSTD)
         self._stream_length = unsealed_length(length) if cipher is not None else length
@@ -125,9 +125,13 @@ class PackedBlock:
                 cipher=cipher, packing=packing, position=position, plain_length=plain_length, length=self._stream_length
             )
         if not 0 < plain_length <= BLOCK_BYTES or (not self._is_compressed and self._stream_length != plain_length):
-            raise Corrupt("objects.block_length", f"a block of {length} bytes does not hold {plain_length}")
+            raise Corrupt(
+                "objects.block_length", f"a block of {length} bytes cannot contain {plain_length} bytes of data"
+            )
         if self._is_compressed and self._stream_length <= frames.table_length(plain_length):
-            raise Corrupt("objects.block_length", f"a compressed block of {length} bytes has no room for its table")
+            raise Corrupt(
+                "objects.block_length", f"a compressed block of {length} bytes is too short for its frame table"
+            )
 
     def table_span(self) -> tuple[int, int] | None:
         """Return the bytes that `read_table` wants before a part of the block can be read; None when it needs
@@ -176,5 +180,5 @@ class PackedBlock:
         if self._seal is not None:
             return self._seal.open(data, start, end)
         if len(data) != end - start:
-            raise Corrupt("objects.block_length", f"{len(data)} bytes of a block came instead of {end - start}")
+            raise Corrupt("objects.block_length", f"read {len(data)} bytes of a block, expected {end - start}")
         return data

@@ -38,6 +38,6 @@ def resolve(wanted: RangeRequest | None, size: int) -> ByteRange:
         satisfiable = start < size and end > start
     if not satisfiable:
         raise InvalidArgument(
-            "objects.range_not_satisfiable", f"the range lies outside an object of {size} bytes", size=size
+            "objects.range_not_satisfiable", f"the range is outside the object ({size} bytes)", size=size
         )
     return ByteRange(start=start, end=end)

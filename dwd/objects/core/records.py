@@ -48,7 +48,7 @@ def unsealed_length(length: int) -> int:
     """Invert `sealed_length`. Raises Corrupt for a length that no sealed block has."""
     plain = length - -(-length // SEALED_BYTES) * TAG_BYTES
     if plain <= 0 or sealed_length(plain) != length:
-        raise Corrupt("objects.record_damaged", f"a sealed block of {length} bytes was cut")
+        raise Corrupt("objects.record_damaged", f"an encrypted block of {length} bytes is truncated")
     return plain
 
 
@@ -87,7 +87,7 @@ class RecordSeal:
         whole = min(record_count(end) * RECORD_BYTES, self.length)
         view, plain = memoryview(sealed), bytearray(whole - base)
         if len(view) != sealed_length(whole) - sealed_length(base):
-            raise Corrupt("objects.record_damaged", "the records of a block are not as long as they must be")
+            raise Corrupt("objects.record_damaged", "the records of a block have the wrong length")
         out, bound = memoryview(plain), self._bound()
         for number, at in enumerate(range(0, len(view), SEALED_BYTES)):
             record = view[at : at + SEALED_BYTES]
@@ -98,7 +98,7 @@ class RecordSeal:
                 )
             except InvalidTag as error:
                 raise Corrupt(
-                    "objects.record_damaged", "a record is damaged, or belongs to another place or key"
+                    "objects.record_damaged", "a record is corrupt, or belongs to a different position or key"
                 ) from error
         return out[start - base : end - base]
 

@@ -29,7 +29,7 @@ MOVED_BYTES_MAX = 512 * 1024
 
 _DONE = metrics.counter(
     "dwd.lifecycle.actions",
-    "Versions and uploads that lifecycle rules dealt with",
+    "Versions and uploads that lifecycle rules acted on",
     "{version}",
     labels=("action",),
     needed_by=Audience.OWNERS,
@@ -101,7 +101,7 @@ class ActionExecutor:
         """Checks the rules before each command, since a page takes many commands and each may be slow."""
         await self.meta.freshness.ensure()
         if digest_of(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:
-            raise Conflict("meta.bucket_stale", f"bucket {self.bucket.name} has other rules now")
+            raise Conflict("meta.bucket_stale", f"the rules of bucket {self.bucket.name} have changed")
         return await self.meta.shard(self.group, command, deadline=self.clock.monotonic() + CALL_SECONDS)
 
 

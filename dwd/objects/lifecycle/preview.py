@@ -69,7 +69,7 @@ async def plan_of(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
     """Reads the current plan from the control group. Raises NotFound."""
     row = (await meta.read(GetBucket(name=bucket), deadline=deadline)).bucket
     if row is None:
-        raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
+        raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
     kept = await meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
     document = next((one.document for one in kept.documents if one.kind == LIFECYCLE), b"")
     standings = []

@@ -42,7 +42,7 @@ PAGES = 16
 BUCKETS_A_PIECE = 50
 
 _SCANNED = metrics.counter(
-    "dwd.lifecycle.scanned", "Rows that lifecycle rules were held against", "{row}", needed_by=Audience.DEVELOPERS
+    "dwd.lifecycle.scanned", "Rows evaluated against lifecycle rules", "{row}", needed_by=Audience.DEVELOPERS
 )
 _log = structlog.get_logger("dwd.lifecycle")
 
@@ -117,7 +117,7 @@ class LifecycleWorker:
                 try:
                     found.append(Ruled(row=row, rules=decode_rules(document), digest=digest_of(document)))
                 except Corrupt as error:
-                    _log.error("lifecycle rules cannot be read", bucket=name, error=error.message)
+                    _log.error("cannot read lifecycle rules", bucket=name, error=error.message)
             if not number % BUCKETS_A_PIECE:
                 yield
         return tuple(found)

@@ -140,7 +140,7 @@ class FeedSender:
         except Conflict as error:
             if error.code != "meta.feed_truncated" or place.gaps:
                 raise
-            _log.error("a webhook was away too long: it does not hear of old deletions", remote=self._remote)
+            _log.error("webhook was unreachable for too long: it will miss old deletions", remote=self._remote)
             place.gaps = True
             return await self._changes(group, place)
 
@@ -174,7 +174,7 @@ def _decode(value: bytes) -> tuple[LogIndex, Stamp]:
     """Raises Corrupt."""
     place = decode_place(value)
     if place is None:
-        raise Corrupt("notifying.cursor_damaged", "the cursor of a webhook cannot be read")
+        raise Corrupt("notifying.cursor_damaged", "the cursor of a webhook is corrupt")
     return place
 
 

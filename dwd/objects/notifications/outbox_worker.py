@@ -38,10 +38,12 @@ LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
 BUCKETS_A_PIECE = 50
 
 _BACKLOG = gauge(
-    "dwd.notifying.backlog", "Events that wait in the shards that this node leads", "{event}", needed_by=Audience.OWNERS
+    "dwd.notifying.backlog", "Events queued in the shards that this node leads", "{event}", needed_by=Audience.OWNERS
 )
 _FULLNESS = gauge(
-    "dwd.notifying.fullness", "The share of its bound that the fullest outbox led here takes", needed_by=Audience.OWNERS
+    "dwd.notifying.fullness",
+    "Fraction of its size limit used by the fullest outbox that this node leads",
+    needed_by=Audience.OWNERS,
 )
 _log = structlog.get_logger("dwd.notifying")
 
@@ -121,7 +123,7 @@ class OutboxWorker:
         dropped = (await self._meta.shard(group, command, deadline=self._soon())).count
         DROPPED.add(dropped)
         remote = longest.webhook.partition("/")[0]
-        _log.error("a full outbox has lost events", group=group, bucket=longest.bucket, remote=remote, events=dropped)
+        _log.error("outbox is full: events dropped", group=group, bucket=longest.bucket, remote=remote, events=dropped)
         return True
 
     async def _reconcile(self, group: GroupId) -> None:

@@ -15,8 +15,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, ListQueues, ListSubscriptions, Subscription
 from dwd.runtime.observability.metrics import Audience, counter
 
-TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
-DROPPED = counter("dwd.notifying.dropped", "Events that an outbox lost", "{event}", needed_by=Audience.OWNERS)
+TOLD = counter("dwd.notifying.told", "Events delivered to webhooks", "{event}", needed_by=Audience.OWNERS)
+DROPPED = counter("dwd.notifying.dropped", "Events dropped from an outbox", "{event}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 
@@ -37,7 +37,7 @@ class Outboxes:
                 try:
                     self._known[group] = (position, await self.queues_of(group))
                 except DwError as error:
-                    _log.info("an outbox cannot be read now", group=group, error=error.message)
+                    _log.info("cannot read outbox", group=group, error=error.message)
         return {group: queues for group, (_, queues) in self._known.items()}
 
     async def queues_of(self, group: GroupId) -> list[EventQueue]:

@@ -105,7 +105,7 @@ class Sender:
             end = (self._meta.position(group) + 1) << ORDINAL_BITS
             await self._meta.refresh_view(deadline=self._soon())  # the shard may have got new rules before this node
             if not await self._is_wanted(group, bucket, remote_exists=remote_exists):
-                _log.warning("events are discarded: their webhook fails, and no rule names it", bucket=bucket)
+                _log.warning("events discarded: their webhook is failing and no rule uses it", bucket=bucket)
                 command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
                 while (await self._meta.shard(group, command, deadline=self._soon())).count == command.limit:
                     continue
@@ -152,7 +152,9 @@ class Sender:
         TOLD.add(len(events))
         if withheld := len(head.events) - len(events):
             DROPPED.add(withheld)
-            _log.error("events are dropped: they may be those of the name's new owner", bucket=bucket, events=withheld)
+            _log.error(
+                "events dropped: they may belong to the new owner of the bucket name", bucket=bucket, events=withheld
+            )
         last = head.events[-1]
         command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
         await self._meta.shard(group, command, deadline=self._soon())

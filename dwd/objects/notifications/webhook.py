@@ -52,7 +52,7 @@ class HttpPoster:
     async def post(self, webhook: Webhook, body: bytes) -> None:
         async with self._posted(webhook, body) as answer:
             if answer.status // 100 != 2:
-                raise _failed(webhook, f"it answered {answer.status}", status=answer.status)
+                raise _failed(webhook, f"it returned status {answer.status}", status=answer.status)
 
     async def ask(self, webhook: Webhook, body: bytes, *, bytes_max: int) -> bytes:
         """Returns the body of an answer 200. Raises Conflict notifying.webhook_declined for any other answer, and
@@ -60,16 +60,16 @@ class HttpPoster:
         """
         async with self._posted(webhook, body) as answer:
             if answer.status != HTTPStatus.OK:
-                raise _declined(webhook, f"answered {answer.status}")
+                raise _declined(webhook, f"returned status {answer.status}")
             if answer.content_length is None and "chunked" not in answer.headers.get("Transfer-Encoding", "").lower():
-                raise _declined(webhook, "did not say where its answer ends")
+                raise _declined(webhook, "did not specify the length of its response")
             if any(one.lower() not in {"", "identity"} for one in answer.headers.getall("Content-Encoding", ())):
-                raise _declined(webhook, "encoded its answer, though only identity was accepted")
+                raise _declined(webhook, "returned an encoded response, but only identity is accepted")
             received = bytearray()
             async for piece in answer.content.iter_any():
                 received += piece
                 if len(received) > bytes_max:
-                    raise _declined(webhook, f"answered with more than {bytes_max:,} bytes")
+                    raise _declined(webhook, f"returned more than {bytes_max:,} bytes")
             return bytes(received)
 
     @asynccontextmanager
@@ -91,12 +91,12 @@ class HttpPoster:
 def _failed(webhook: Webhook, why: str, **fields: int) -> Unavailable:
     return Unavailable(
         "notifying.webhook_failed",
-        f"webhook {webhook.remote} was not told: {why}",
-        hint="it is told again until it answers 2xx; `dwctl remote list` shows where it is",
+        f"delivery to webhook {webhook.remote} failed: {why}",
+        hint="delivery is retried until the webhook returns 2xx; check its address with `dwctl remote list`",
         **fields,
     )
 
 
 def _declined(webhook: Webhook, why: str) -> Conflict:
-    hint = "it is asked again later, and must answer 200 with a Content-Length and no Content-Encoding"
+    hint = "the request is retried later; the webhook must return 200 with Content-Length and no Content-Encoding"
     return Conflict("notifying.webhook_declined", f"webhook {webhook.remote} {why}", hint=hint)

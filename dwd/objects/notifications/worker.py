@@ -26,7 +26,9 @@ WEBHOOKS_AT_ONCE = 16
 BUCKETS_A_PIECE = 50
 LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
 
-_FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take", "{message}", needed_by=Audience.OWNERS)
+_FAILED = counter(
+    "dwd.notifying.failed", "Messages that could not be delivered to webhooks", "{message}", needed_by=Audience.OWNERS
+)
 _log = structlog.get_logger("dwd.notifying")
 
 RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]
@@ -151,7 +153,7 @@ class NotifyWorker:
                 for rule in decode_rules(self._meta.view.documents(bucket).get(KIND, b"")):
                     found.setdefault(rule.webhook, {}).setdefault(bucket, []).append(rule)
             except Corrupt as error:
-                _log.error("notification rules cannot be read", bucket=bucket, error=error.message)
+                _log.error("cannot read notification rules", bucket=bucket, error=error.message)
             if not number % BUCKETS_A_PIECE:
                 yield
         return found
@@ -161,6 +163,6 @@ def _missing(remote: str, bucket: str) -> NotFound:
     """The error that `dwctl worker list` and the log show."""
     return NotFound(
         "notifying.webhook_missing",
-        f"bucket {bucket} tells webhook {remote}, which does not exist",
-        hint=f"`dwctl remote add {remote}` says where it is",
+        f"bucket {bucket} notifies webhook {remote}, which does not exist",
+        hint=f"run `dwctl remote add {remote}` to define it",
     )

@@ -85,13 +85,13 @@ class HttpBucket:
             answer = await self._executor.ask(Request(method="GET", query=(*asked, *position)))
             listing = await in_turns(answers.read_listing(answer.document))
             if not all(one.key.startswith(prefix) for one in listing.objects):
-                raise answers.malformed("a listing of other keys than were asked for")
+                raise answers.malformed("a listing contains keys that were not requested")
             keys.advance(listing.last or None)
             yield listing.objects
             if not listing.truncated:
                 return
             if not (listing.token or listing.last):
-                raise answers.malformed("a listing that does not say how it goes on")
+                raise answers.malformed("a truncated listing has no continuation marker")
             position = [("continuation-token", listing.token)] if listing.token else [("start-after", listing.last)]
             positions.advance(position)
 
@@ -115,7 +115,7 @@ class HttpBucket:
         answer = await self._executor.ask(Request(method="GET", query=query))
         versions, following = await in_turns(answers.read_versions(answer.document))
         if following and following == position:
-            raise answers.malformed("a listing that does not say how it goes on")
+            raise answers.malformed("a truncated listing has no continuation marker")
         return versions, following
 
     async def find(self, key: str) -> RemoteObject | None:
@@ -176,7 +176,7 @@ class HttpBucket:
         answer = await self._executor.ask(_with_document("POST", "", "delete", answers.deletion(objects)))
         left = await in_turns(answers.read_deletion(answer.document))
         if not {one.key for one in left} <= {one.key for one in objects}:
-            raise answers.malformed("an error about an object that was not to be deleted")
+            raise answers.malformed("an error refers to an object that was not in the delete request")
         return left
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
@@ -198,7 +198,7 @@ class HttpBucket:
             answer = await self._executor.ask(Request(method="GET", key=key, query=query))
             page, following = await in_turns(answers.read_parts(answer.document))
             if not all(after < part.number <= PARTS_MAX for part in page):
-                raise answers.malformed("a listing of other parts than were asked for")
+                raise answers.malformed("a listing contains parts that were not requested")
             found += page
             after, more = following, following > 0
         return tuple(found)
@@ -228,7 +228,7 @@ class HttpBucket:
             return etag
         found = await self.find(key)  # Ceph 16 leaves the ETag empty
         if found is None or found.etag != composite_etag([part.etag for part in parts]):
-            raise answers.malformed("a completed upload without an ETag, whose object is not there")
+            raise answers.malformed("a completed upload has no ETag, and its object does not exist")
         return found.etag
 
     async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
@@ -294,7 +294,7 @@ class HttpBucket:
         # Ceph 16, known by its If-Match, ignores If-None-Match once versioning is switched on, also after the probe.
         check_first |= feature is Feature.IF_NONE_MATCH and Feature.IF_MATCH not in features
         if (check_first or feature is None) and not holds(precondition, await self.find(key)):
-            raise Conflict("remote.changed", f"{key!r} was changed on the server meanwhile")
+            raise Conflict("remote.changed", f"{key!r} was modified concurrently on the server")
         try:
             yield {} if feature is None else conditions_of(precondition, feature)
         except DwError as error:
@@ -305,7 +305,7 @@ class HttpBucket:
                 self._refused.add(feature)
             elif not wrongly:
                 raise
-            raise Unavailable("remote.condition_refused", f"the server refuses {feature}", hint="try again") from error
+            raise Unavailable("remote.condition_refused", f"the server rejects {feature}", hint="try again") from error
 
     async def _features_at(self, key: str) -> Features:
         """A policy may allow the write of this key and still refuse the probe's object beside it."""

@@ -81,7 +81,7 @@ def host_keys(profile: str) -> AwsKeys:
     )
     if found is None:
         raise Unauthenticated(
-            "remote.no_keys", "the daemon has no AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in its environment"
+            "remote.no_keys", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set in the daemon's environment"
         )
     return found
 

@@ -117,7 +117,11 @@ class RequestExecutor:
                 raise refused.error
             detours += 1
             if body is not None:
-                raise Unavailable("remote.moved", "the bucket is to be asked in another way", hint="try again")
+                raise Unavailable(
+                    "remote.moved",
+                    "the request must be resent with a different region or credentials",
+                    hint="try again",
+                )
 
     async def _learnt(self, refused: Refusal, keys: Keys) -> bool:
         """Returns whether to retry at once, because the region or the credentials have changed."""
@@ -143,7 +147,7 @@ class RequestExecutor:
         """Reads a response. Raises an error that is embedded in a 200 response."""
         document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
-            raise malformed(f"over {ANSWER_BYTES_MAX} bytes long")
+            raise malformed(f"it is larger than {ANSWER_BYTES_MAX} bytes")
         within = refusal_within(document)
         if within is not None:
             self._server.throttle.failed(within, self._server.clock.monotonic())
@@ -169,5 +173,5 @@ async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float
 
 def _without_document(answer: Answer) -> Answer:
     if answer.document.strip():
-        raise malformed("a page in place of a confirmation")
+        raise malformed("got a page instead of a confirmation")
     return answer

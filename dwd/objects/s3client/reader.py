@@ -66,13 +66,13 @@ class HttpReader:
                     while piece := await self._piece():
                         at += len(piece)
                         if at > self._wanted.end:
-                            raise Corrupt("remote.too_long", f"more bytes of {self.info.key!r} came than it has")
+                            raise Corrupt("remote.too_long", f"received more data than the size of {self.info.key!r}")
                         if at - progressed >= PROGRESS_BYTES:
                             progressed, failures, self._seconds_left = at, 0, self._phase_seconds
                         if self._hasher is not None:
                             self._hasher.update(piece)
                         yield piece
-                    broken: DwError = Corrupt("remote.cut_off", f"{self.info.key!r} ended early")
+                    broken: DwError = Corrupt("remote.cut_off", f"the download of {self.info.key!r} ended early")
                 except (aiohttp.ClientError, TimeoutError, OSError) as error:
                     broken = translated(error)
                 if at < self._wanted.end:
@@ -105,8 +105,8 @@ class HttpReader:
         if self._hasher is not None and encode_digest(self._hasher.digest()) != self._digest:
             raise Corrupt(
                 "remote.damaged",
-                f"the bytes of {self.info.key!r} are not what the server's digest says",
-                hint="try again; when it stays so, the object is damaged there",
+                f"the content of {self.info.key!r} does not match the server's digest",
+                hint="try again; if the error persists, the object is corrupt on the server",
             )
 
 

@@ -145,20 +145,20 @@ def translated(error: Exception) -> DwError:
     if isinstance(error, aiohttp.ClientConnectorCertificateError | aiohttp.ClientConnectorSSLError):
         return DwError(
             "remote.certificate",
-            f"the server's certificate is not believed: {error}",
-            hint="give the authority that signed it: `dwctl remote add --ca FILE`",
+            f"the server's certificate is not trusted: {error}",
+            hint="specify the CA that signed it: `dwctl remote add --ca FILE`",
         )
     if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, AddressRefused):
         return PermissionDenied(
             "outgoing.address_refused",
             str(error.os_error.strerror),
-            hint="link-local addresses and the metadata services of clouds are never called",
+            hint="use another address; link-local addresses and cloud metadata services are blocked",
         )
     if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
-        return Unavailable("remote.unreachable", f"the server cannot be reached: {error}")
+        return Unavailable("remote.unreachable", f"the server is unreachable: {error}")
     if isinstance(error, TimeoutError):
-        return Unavailable("remote.timeout", f"the server was silent or too slow for {SILENCE_SECONDS_MAX:.0f} s")
-    return Unavailable("remote.cut_off", f"the connection broke: {str(error) or type(error).__name__}")
+        return Unavailable("remote.timeout", f"the server was unresponsive or too slow for {SILENCE_SECONDS_MAX:.0f} s")
+    return Unavailable("remote.cut_off", f"the connection was lost: {str(error) or type(error).__name__}")
 
 
 def lower(headers: Mapping[str, str]) -> dict[str, str]:

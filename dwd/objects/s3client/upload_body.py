@@ -20,7 +20,7 @@ class SentBody:
 
     def __init__(self, body: Body) -> None:
         if body.length is None:
-            raise InvalidArgument("remote.length_needed", "an S3 server wants to know how many bytes will come")
+            raise InvalidArgument("remote.length_needed", "an upload to an S3 server requires a content length")
         self.length = body.length
         self.failure: Exception | None = None
         """What the body raised: the connection only says that sending failed."""
@@ -64,14 +64,16 @@ class SentBody:
 
     def _check_length(self) -> None:
         if self._sent != self.length:
-            raise Corrupt("remote.body_length", f"a body of {self.length} bytes had {self._sent}")
+            raise Corrupt("remote.body_length", f"the body had {self._sent} bytes, expected {self.length}")
 
     def check(self, etag: str, *, is_md5: bool) -> None:
         """Raises Corrupt unless the server confirms these bytes."""
         if not etag or self._sent != self.length:
-            raise malformed("an upload that is confirmed without an ETag, or before it was sent")
+            raise malformed("an upload was confirmed without an ETag, or before it was fully sent")
         if is_md5 and is_digest(etag) and etag != self._md5.hex():
-            raise Corrupt("remote.bad_digest", "the server stored other bytes than were sent", hint="try again")
+            raise Corrupt(
+                "remote.bad_digest", "the data stored by the server does not match the data sent", hint="try again"
+            )
 
 
 async def _replay(pieces: list[Buffer]) -> AsyncGenerator[Buffer, None]:

@@ -93,7 +93,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
     try:
         data = as_utf8(data).lstrip()
         if not _PROLOG.match(data, 0, RUN_BYTES_MAX):
-            raise malformed("no root element at the start, or a DOCTYPE before it")
+            raise malformed("the document does not start with a root element, or has a DOCTYPE")
         for at in range(0, len(data), SLICE_BYTES):
             part = data[at : at + SLICE_BYTES]
             head, *behind = part.split(b"<")
@@ -101,7 +101,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
             if behind:
                 run = max(run, len(max(behind, key=len)))
             if run > RUN_BYTES_MAX:
-                raise malformed("a tag or a text is too long")
+                raise malformed("a tag or text value is too long")
             if behind:
                 run = len(behind[-1])
             parser.feed(part)
@@ -137,7 +137,10 @@ def malformed(why: str) -> InvalidArgument:
         why=why,
         field="body",
         rule="xml",
-        allowed=f"the XML of this operation, without DOCTYPE, at most {DEPTH_MAX} deep and {ELEMENTS_MAX:,} elements",
+        allowed=(
+            f"the XML for this operation, without DOCTYPE, with at most {DEPTH_MAX} levels and {ELEMENTS_MAX:,} "
+            "elements"
+        ),
     )
 
 
@@ -157,17 +160,17 @@ class _Tree:
         if self._open:
             self._open[-1][1].append(element)
         elif self._root and self._root not in {element.name, ROOT_ALIASES.get(element.name)}:
-            raise malformed(f"the root must be {self._root}")
+            raise malformed(f"the root element must be {self._root}")
         self._open.append((element, []))
         if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
-            raise malformed("too deep or too long")
+            raise malformed("too deeply nested or too long")
 
     def data(self, text: str) -> None:
         element, inside = self._open[-1]
         if not inside:
             element.text += text
             if len(element.text) > RUN_BYTES_MAX:
-                raise malformed("a text is too long")
+                raise malformed("a text value is too long")
 
     def end(self, tag: str) -> None:
         del tag

@@ -32,7 +32,7 @@ NOTED_MAX = 100_000
 _NAME = re.compile(r"[0-9a-f]{32}")
 _REMOVED = metrics.counter(
     "dwd.depots.orphans",
-    "Blocks in depots that no row named, and that were deleted",
+    "Unreferenced blocks deleted from remote tiers",
     "{block}",
     needed_by=Audience.DEVELOPERS,
 )
@@ -74,7 +74,7 @@ class TierSweep:
         names = await self._depots.names(scheme, after)
         if not names or names[-1] <= after:
             if names:
-                _log.warning("a remote's listings do not go on: only the first page is swept", depot=scheme)
+                _log.warning("remote listing does not continue: only the first page is swept", depot=scheme)
             self._after.pop(scheme, None)
             return False
         for at in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once
@@ -90,7 +90,7 @@ class TierSweep:
             for name in orphans:
                 self._disowned.pop(name, None)
             _REMOVED.add(len(orphans) - len(left))
-            _log.info("blocks in a depot belonged to nothing", depot=scheme, count=len(orphans) - len(left))
+            _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(left))
 
     async def _orphans(self, names: Sequence[str]) -> list[str]:
         asked_at = self._clock.monotonic()

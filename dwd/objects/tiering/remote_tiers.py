@@ -66,7 +66,7 @@ class RemoteTiers:
         """Encrypts a block and stores it in its tier."""
         depot = self.find(stored.profile)
         if self._rests(stored.profile):
-            raise Unavailable(AWAY, f"remote {depot.remote} failed lately, and is left alone for a while")
+            raise Unavailable(AWAY, f"remote {depot.remote} failed recently and is temporarily skipped")
         # the local control state may still have the key of an earlier bucket of that name. Whoever stores a block
         # again read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
@@ -85,16 +85,16 @@ class RemoteTiers:
             async with self._asking(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
                 sealed = await self._sealed(depot, stored, wanted)
         except Unavailable as error:
-            _log.warning("a block in a depot cannot be read", depot=str(depot), error=error.message)
+            _log.warning("cannot read a block from a remote tier", depot=str(depot), error=error.message)
             raise Unavailable(
-                AWAY, f"Remote {depot.remote}, which keeps these bytes, is away. Please try again."
+                AWAY, f"Remote {depot.remote}, which stores this data, is unavailable. Please try again."
             ) from error
         for one in chain((seal,), (self._seal(stored, owner, row) for row in deleted)):
             with suppress(Corrupt):
                 plain = one.open(sealed, offset, offset + length)
                 if length != stored.length or crc32c(plain) == stored.crc32c:
                     return plain
-        raise _lost(depot, stored, "it was changed there")
+        raise _lost(depot, stored, "it was modified on the remote")
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
         """Deletes blocks from their tiers."""
@@ -106,7 +106,7 @@ class RemoteTiers:
             try:
                 left = await self.remove(scheme, tuple(there))
             except DwError as error:
-                _log.warning("blocks given up stay in their depot for now", depot=scheme, error=error.message)
+                _log.warning("deletion of blocks from a remote tier is deferred", depot=scheme, error=error.message)
             else:
                 gone.update(block for name, block in there.items() if name not in left)
         return frozenset(gone)
@@ -143,9 +143,9 @@ class RemoteTiers:
                 left = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
                 await self._remotes.probe(depot.remote, depot.bucket, self.key(depot, ""))
         except TimeoutError:
-            raise Unavailable(AWAY, f"remote {depot.remote} does not answer in time") from None
+            raise Unavailable(AWAY, f"remote {depot.remote} did not respond in time") from None
         if left:
-            raise Unavailable(AWAY, f"{depot}: the server does not delete: {left[0].why}")
+            raise Unavailable(AWAY, f"{depot}: the server failed to delete an object: {left[0].why}")
 
     def find(self, scheme: str) -> RemoteTier:
         """Raises Unavailable AWAY while this node does not know it."""
@@ -153,7 +153,7 @@ class RemoteTiers:
         if depot is None:
             text = self._meta.view.topology().setting(scheme)
             if not text:
-                raise Unavailable(AWAY, f"this node has yet to hear where {scheme} is")
+                raise Unavailable(AWAY, f"this node does not have the location of {scheme} yet")
             depot = self._known[scheme] = parse_remote_tier(text)
         return depot
 
@@ -179,11 +179,13 @@ class RemoteTiers:
         if etag == (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).hexdigest():
             return
         if await _content(bucket, key, ByteRange(start=0, end=len(data))) != data:
-            raise Corrupt("remote.bad_digest", "the server stored other bytes than were sent", hint="try again")
+            raise Corrupt(
+                "remote.bad_digest", "the data stored by the server does not match the data sent", hint="try again"
+            )
 
     def _seal(self, stored: StoredBlock, owner: Owner, row: BucketRow | None) -> RecordSeal:
         if row is None:
-            raise Unavailable(AWAY, f"this node does not know bucket {owner.bucket}, which has the key to its blocks")
+            raise Unavailable(AWAY, f"this node does not know bucket {owner.bucket}, whose key encrypts the blocks")
         cipher = self._keys.bucket(row).block_cipher(stored.block)
         return RecordSeal(cipher=cipher, packing=0, position=0, plain_length=stored.length, length=stored.length)
 
@@ -212,15 +214,15 @@ class RemoteTiers:
         except (DwError, TimeoutError) as error:
             if isinstance(error, DwError) and error.code == LOST:
                 raise
-            reason = error.message if isinstance(error, DwError) else "it does not answer in time"
-            raise Unavailable(AWAY, f"remote {depot.remote} cannot be used now: {reason}") from error
+            reason = error.message if isinstance(error, DwError) else "it did not respond in time"
+            raise Unavailable(AWAY, f"remote {depot.remote} is unavailable: {reason}") from error
 
 
 async def _content(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearray:
     reader = await bucket.open(key, wanted=wanted)
     if reader.info.size < wanted.end:
         await reader.close()
-        raise Corrupt("remote.damaged", f"{key!r} is shorter than it was")
+        raise Corrupt("remote.damaged", f"{key!r} is shorter than when it was stored")
     data = bytearray()
     async for piece in reader.chunks():
         data += piece
@@ -228,5 +230,5 @@ async def _content(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearr
 
 
 def _lost(depot: RemoteTier, stored: StoredBlock, why: str) -> Corrupt:
-    _log.error("a block in a depot is lost", depot=str(depot), block=stored.block.hex(), reason=why)
-    return Corrupt(LOST, f"remote {depot.remote} no longer has block {stored.block.hex()} as it was stored: {why}")
+    _log.error("block lost in a remote tier", depot=str(depot), block=stored.block.hex(), reason=why)
+    return Corrupt(LOST, f"block {stored.block.hex()} is missing or corrupt on remote {depot.remote}: {why}")

@@ -45,8 +45,8 @@ def read_pair(kind: str, arguments: Mapping[str, str], more: frozenset[str] = fr
     unknown = set(arguments) - NAMES - more
     missing = [name for name in ("remote", "there", "here") if not arguments.get(name)]
     if unknown or missing:
-        wrong = f"no {', '.join(sorted(unknown))}" if unknown else f"a {missing[0]}"
-        raise InvalidArgument("transfer.arguments", f"{kind} takes {wrong}")
+        wrong = f"does not accept {', '.join(sorted(unknown))}" if unknown else f"requires the argument {missing[0]}"
+        raise InvalidArgument("transfer.arguments", f"{kind} {wrong}")
     return BucketPair(
         remote=arguments["remote"],
         there=arguments["there"],

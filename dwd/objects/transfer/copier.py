@@ -112,7 +112,10 @@ class Copier:
         reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
         try:
             if reader.info.size != wanted.size:
-                raise Conflict("remote.changed", f"it is listed with {wanted.size} bytes, but has {reader.info.size}")
+                raise Conflict(
+                    "remote.changed",
+                    f"the listed size is {wanted.size} bytes, but the actual size is {reader.info.size}",
+                )
             yield reader
         finally:
             await reader.close()
@@ -187,7 +190,7 @@ class Copier:
             if not is_digest(part.etag):
                 return  # nothing to compare with: the target encrypts with a key of its own
             if (await self._md5(wanted, span, counted=True)).hex() != part.etag:
-                raise Corrupt("transfer.read_twice", f"{wanted.key!r} was read twice, and was not the same")
+                raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
 
         try:
             await for_each_concurrent(zip(spans, made, strict=True), one, at_once=PARTS_AT_ONCE)

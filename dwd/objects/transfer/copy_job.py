@@ -57,8 +57,8 @@ class CopyKind:
             steps=(COPY,) if found.whole else (COUNT, COPY),
             lines=(
                 f"copy the current objects of {spec.source} to {spec.target}",
-                "objects there that differ are replaced, and all others stay",
-                *((f"at most {format_bytes(spec.rate)} a second",) if spec.rate else ()),
+                "target objects that differ are replaced; all others are kept",
+                *((f"at most {format_bytes(spec.rate)} per second",) if spec.rate else ()),
             ),
             estimates=(str(found),),
             total=found.bytes if found.whole else 0,
@@ -104,15 +104,15 @@ def read_copy(arguments: Mapping[str, str]) -> CopySpec:
     if not {"from", "to"} <= set(arguments) <= ARGUMENTS:
         raise InvalidArgument(
             "transfer.arguments",
-            "bucket.copy takes from, to and rate",
-            hint="write it like from=photos/2026/ to=archive/",
+            "bucket.copy accepts the arguments from, to and rate",
+            hint="for example: from=photos/2026/ to=archive/",
         )
     source, target = _place(arguments["from"]), _place(arguments["to"])
     if str(source).startswith(str(target)) or str(target).startswith(str(source)):
         raise InvalidArgument(
             "transfer.overlap",
-            f"one of {source} and {target} lies inside the other, so copies would replace or join their sources",
-            hint="copy to another bucket, or to a prefix beside this one",
+            f"{source} and {target} overlap, so copies would overwrite or be added to the source objects",
+            hint="copy to another bucket, or to a prefix that does not overlap",
         )
     return CopySpec(source=source, target=target, rate=parse_bytes(arguments["rate"]) if "rate" in arguments else 0)
 

@@ -40,13 +40,13 @@ class ImportKind:
         between, replaces_newer = self._read(arguments)
         _ = await self._places.here(between)
         found = await count_some(await self._places.there(between), between.prefix)
-        replaced = "whatever differs" if replaces_newer else "what is older than the source's"
+        replaced = "they differ" if replaces_newer else "they are older than the source"
         return JobPlan(
             steps=(COPY,) if found.whole else (COUNT, COPY),
             lines=(
                 f"copy {between.url} to bucket {between.here}, under the same keys",
-                f"objects that bucket {between.here} has already: {replaced} is replaced, others stay",
-                *((f"at most {format_bytes(between.rate)} a second",) if between.rate else ()),
+                f"existing objects in bucket {between.here} are replaced only if {replaced}",
+                *((f"at most {format_bytes(between.rate)} per second",) if between.rate else ()),
             ),
             estimates=(str(found),),
             total=found.bytes if found.whole else 0,
@@ -80,7 +80,7 @@ class ImportKind:
         """The places, and whether newer objects are replaced too. Raises InvalidArgument."""
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
-            raise InvalidArgument("transfer.arguments", f"{REPLACE} is {OLDER} or {ALL}, not {spec[:40]!r}")
+            raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
         return read_pair(self.name, arguments, frozenset({REPLACE})), spec == ALL
 
     async def _sweep(self, job: RunningJob, between: BucketPair) -> Sweep:
@@ -114,9 +114,9 @@ def _conclude(job: RunningJob, target: str, tally: SweepProgress) -> None:
         raise Conflict(
             "transfer.incomplete",
             f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
-            hint="all others are there; start it again once the cause is mended",
+            hint="all other objects were copied; fix the cause and start the job again",
         )
-    same = f"{tally.objects - tally.kept:,} objects, {format_bytes(tally.bytes)}, are the same in {target}"
-    left = f"; {tally.kept:,} are newer there and were left: {named}" if tally.kept else ""
-    live = f"; {tally.changed:,} of them changed during the last look" if tally.changed else ""
+    same = f"{tally.objects - tally.kept:,} objects ({format_bytes(tally.bytes)}) are identical in {target}"
+    left = f"; {tally.kept:,} are newer in the target and were skipped: {named}" if tally.kept else ""
+    live = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
     job.conclude(same + live + left)

@@ -41,7 +41,7 @@ REST_SECONDS = 20.0
 """The longest single rest: a step that is silent for long is taken from its node."""
 _LAG = metrics.gauge(
     "dwd.transfer.mirror.lag",
-    "How old the newest thing may be that a mirror lacks, by job, on the node that runs it",
+    "Replication lag of a mirror, by job, on the node that runs it",
     "s",
     labels=("job_id",),
     needed_by=Audience.ON_CALL,
@@ -68,7 +68,10 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
     if every is None or not EVERY_SECONDS_MIN <= every <= EVERY_SECONDS_MAX or set(flags) - set(_FLAGS):
         raise InvalidArgument(
             "transfer.arguments",
-            f"a mirror looks every {EVERY_SECONDS_MIN} to {EVERY_SECONDS_MAX} s; outward and delete are yes or no",
+            (
+                f"the mirror interval must be {EVERY_SECONDS_MIN} to {EVERY_SECONDS_MAX} s; outward and delete "
+                "must be yes or no"
+            ),
         )
     return MirrorSpec(between=between, outward=_FLAGS[flags[0]], every_seconds=every, deletes=_FLAGS[flags[1]])
 
@@ -90,13 +93,13 @@ class MirrorKind:
         found = await count_some(source, spec.between.prefix)
         here, there = f"bucket {spec.between.here}", spec.between.url
         source_name, target_name = (here, there) if spec.outward else (there, here)
-        gone = "deleted there too" if spec.deletes else "kept there"
+        gone = "also deleted from the target" if spec.deletes else "kept in the target"
         return JobPlan(
             steps=(FOLLOW,),
             lines=(
-                f"keep {target_name} as {source_name} is, looking every {format_duration(spec.every_seconds)}",
-                "what differs there is replaced, whoever wrote it",
-                f"what is deleted from the source is {gone}",
+                f"mirror {source_name} to {target_name}, checking every {format_duration(spec.every_seconds)}",
+                "target objects that differ are replaced, regardless of who wrote them",
+                f"objects deleted from the source are {gone}",
             ),
             estimates=(f"{found} now",),
             unit="bytes",
@@ -135,7 +138,7 @@ class MirrorKind:
                 raise  # this cluster answers again
             for begun in left:
                 _log.warning(
-                    "an unfinished upload was left behind by a mirror that ended",
+                    "a stopped mirror left an incomplete upload",
                     job=job_name(job.id),
                     target=spec.between.url if spec.outward else spec.between.here,
                     key=begun.key,
@@ -222,13 +225,11 @@ async def prune(
             if not await first_page(source, prefix=prefix, after=""):
                 raise SafetyRefused(
                     "transfer.empty_source",
-                    "the source is empty, so nothing is deleted from its mirror",
-                    hint="if that is right, stop the mirror and empty the bucket yourself",
+                    "the source is empty, so nothing is deleted from the target",
+                    hint="if this is intended, stop the mirror and empty the bucket manually",
                 )
             left = await target.delete(gone)
-            tally = tally.with_troubles(
-                FailedObject(key=one.key, why=f"it cannot be deleted: {one.why}") for one in left
-            )
+            tally = tally.with_troubles(FailedObject(key=one.key, why=f"cannot delete it: {one.why}") for one in left)
             tally = replace(tally, deleted=tally.deleted + len(gone) - len(left))
         after = page[-1].key
         await alive()
@@ -237,10 +238,10 @@ async def prune(
 
 def _blocker_text(following: MirrorStatus) -> str:
     """What a mirror waits for, in words."""
-    parts = [f"the next look at {iso_date(following.next_ms)}"]
+    parts = [f"the next pass at {iso_date(following.next_ms)}"]
     if following.in_step_ms:
-        parts.append(f"it has all that was there at {iso_date(following.in_step_ms)}")
+        parts.append(f"in sync as of {iso_date(following.in_step_ms)}")
     if following.tally.trouble_count:
         first = following.tally.troubles[0]
-        parts.append(f"{following.tally.trouble_count:,} objects cannot be copied, like {first.key!r}: {first.why}")
+        parts.append(f"{following.tally.trouble_count:,} objects cannot be copied, such as {first.key!r}: {first.why}")
     return "; ".join(parts)

@@ -174,7 +174,7 @@ def remote_object(info: ObjectInfo) -> RemoteObject:
 
 def _require(info: ObjectInfo, etag: str) -> None:
     if etag and info.etag != etag:
-        raise Conflict("remote.changed", f"{info.bucket}/{info.key} is not what it was")
+        raise Conflict("remote.changed", f"{info.bucket}/{info.key} has changed")
 
 
 @contextmanager

@@ -67,8 +67,8 @@ class Remotes:
         if row is None:
             raise NotFound(
                 "meta.no_such_remote",
-                f"there is no remote {remote[:64]!r}",
-                hint="`dwctl remote list` shows them, `dwctl remote add` makes one",
+                f"remote {remote[:64]!r} not found",
+                hint="run `dwctl remote list` to list remotes, or `dwctl remote add` to add one",
             )
         return row
 

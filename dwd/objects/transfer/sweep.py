@@ -98,7 +98,7 @@ class Sweep:
         self._passed = self._page_bytes - sum(one.wanted.size for one in due)
         sent: set[str] = set()
         absent: set[str] = set()
-        troubles = [FailedObject(key=one.key, why="what is there is newer, and was left") for one in kept]
+        troubles = [FailedObject(key=one.key, why="the target object is newer and was kept") for one in kept]
 
         async def one(item: Due) -> None:
             outcome = await self._copy(item)
@@ -110,8 +110,10 @@ class Sweep:
         await for_each_concurrent(due, one, at_once=self._at_once)
         lost = await self._not_stored([one for one in page if one.key in sent])
         listed = await self._still_listed(absent)
-        troubles += [FailedObject(key=key, why="the target accepted it, but does not hold it") for key in sorted(lost)]
-        troubles += [FailedObject(key=key, why="it is listed, but the server says NoSuchKey") for key in sorted(listed)]
+        troubles += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
+        troubles += [
+            FailedObject(key=key, why="it is listed, but the server returns NoSuchKey") for key in sorted(listed)
+        ]
         copied = [one for one in page if one.key in sent and one.key not in lost]
         present = [one for one in page if one.key not in absent or one.key in listed]
         self._told = tuple(self._uploads.values())

@@ -82,8 +82,8 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
     async def RestoreObjectVersion(self, request: pb.RestoreObjectVersionRequest, context: Context) -> pb.ObjectVersion:
         objects, bucket, key = self._context.objects, request.bucket, request.key
         if not request.version:
-            hint = "`dwctl object versions` lists them"
-            raise InvalidArgument("objects.invalid_version", "say which version to restore", hint=hint)
+            hint = "run `dwctl object versions` to list versions"
+            raise InvalidArgument("objects.invalid_version", "no version to restore was specified", hint=hint)
         earlier = await objects.head(OPERATOR, bucket, key, version=request.version, deadline=self._context.deadline())
         made = await objects.copy(
             OPERATOR,
@@ -123,7 +123,9 @@ async def share(
 ) -> Link:
     """Returns a new link only after recording an event for it. Raises InvalidArgument, NotFound, Conflict."""
     if not 0 < seconds <= LINK_SECONDS_MAX:
-        raise InvalidArgument("share.lifetime", "a link lasts from one second to seven days", hint="try 1h")
+        raise InvalidArgument(
+            "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
+        )
     place = ServerAddress(endpoint=check_endpoint(endpoint or _own_endpoint(context)), region=context.s3.region)
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
@@ -131,8 +133,8 @@ async def share(
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, place, keys, unix_seconds=now, lasts_seconds=seconds)
-    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r} was made that lasts {format_duration(seconds)}"
-    text += f", with key {keys.access_key}; its id is {id_of(url)}"
+    text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
+    text += f", signed with key {keys.access_key}; its id is {id_of(url)}"
     event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
     await record(context.meta, event, deadline=deadline)
     return Link(url=url, expires_unix_ms=(now + seconds) * 1_000, access_key=keys.access_key)
@@ -146,21 +148,27 @@ def id_of(url: str) -> str:
 async def revoke(context: AdminContext, link: str, *, by: str) -> None:
     """Revokes the link with this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
-        hint = "`dwctl events --kind object.shared` shows the ids"
-        raise InvalidArgument("share.id", f"the id of a link is {LINK_ID_DIGITS} hex digits", hint=hint)
+        hint = "run `dwctl events --kind object.shared` to list link ids"
+        raise InvalidArgument("share.id", f"a link id must be {LINK_ID_DIGITS} hex digits", hint=hint)
     await await_version(context, REVOCATIONS_VERSION)
     if context.meta.version(CONTROL_GROUP) < REVOCATIONS_VERSION:
-        hint = "finalise the upgrade to 1.2, or disable the key that signed the link"
-        raise Conflict("meta.version_needed", "some node may run a daemon that would still serve the link", hint=hint)
+        hint = "finalize the upgrade to 1.2, or disable the key that signed the link"
+        raise Conflict(
+            "meta.version_needed", "some nodes may run an older release that would still serve the link", hint=hint
+        )
     records, now_ms = (
         Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
         context.clock.unix_ms(),
     )
     await records.trim(0, spare=lambda one: one.until_unix_ms > now_ms)
     if len([one async for one in records.each() if one.name != link]) >= REVOKED_MAX:
-        hint = "disable the key that signed the links: `dwctl key disable`"
-        raise Busy("share.too_many_revoked", f"{REVOKED_MAX} links were revoked within seven days", hint=hint)
-    event = RecordEvent(kind="object.unshared", text=f"the link {link} was revoked", about=(), by=by)
+        hint = "run `dwctl key disable` to disable the key that signed the links"
+        raise Busy(
+            "share.too_many_revoked",
+            f"limit reached: {REVOKED_MAX} links were revoked in the last seven days",
+            hint=hint,
+        )
+    event = RecordEvent(kind="object.unshared", text=f"link {link} was revoked", about=(), by=by)
     await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
 
 
@@ -187,8 +195,8 @@ async def _keys_of(context: AdminContext, owner: str) -> Keys:
     found = await user_view(context, owner)
     usable = [one for one in found.keys if Standing.DISABLED not in {one.standing, found.user.standing}]
     if not usable:
-        message = f"{owner}, who owns the bucket, has no access key in force that could sign a link"
-        raise Conflict("share.no_key", message, hint=f"`dwctl key create {owner}` makes one")
+        message = f"bucket owner {owner} has no active access key to sign a link with"
+        raise Conflict("share.no_key", message, hint=f"run `dwctl key create {owner}` to create one")
     row = max(usable, key=lambda one: one.created)
     secret = decrypt_secret(context.keyring().for_purpose(PURPOSE), row.access_key, row.sealed_secret)
     return Keys(access_key=row.access_key, secret_key=secret)

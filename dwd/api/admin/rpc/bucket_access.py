@@ -24,14 +24,16 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
     async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
         actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}")
         if len(actions) != 1:
-            raise InvalidArgument("access.one_action", "name one action", hint="for example s3:GetObject")
+            raise InvalidArgument(
+                "access.one_action", "exactly one action is required", hint="for example s3:GetObject"
+            )
         (action,) = actions
         if action.on_objects and not request.key:
-            raise InvalidArgument("access.no_key", f"{action.label} is about an object", hint="name BUCKET/KEY")
+            raise InvalidArgument("access.no_key", f"{action.label} requires an object key", hint="specify BUCKET/KEY")
         given = {key.lower(): (value,) for key, value in request.conditions.items()}
         for key in given:
             if not is_known_key(key):
-                raise InvalidArgument("access.no_such_condition", f"there is no condition key {key[:64]!r}")
+                raise InvalidArgument("access.no_such_condition", f"unknown condition key {key[:64]!r}")
         decision = await self._context.objects.access.explain(
             await self._caller(request.user),
             action,
@@ -75,5 +77,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             return Caller(user="", access_key="", admin=False)
         user = (await self._context.meta.read(GetUser(name=name), deadline=self._context.deadline())).user
         if user is None:
-            raise NotFound("user.not_found", f"no user {name[:63]!r}", hint="`dwctl user list` shows them")
+            raise NotFound(
+                "user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users"
+            )
         return Caller(user=user.name, access_key="", admin=user.admin)

@@ -42,14 +42,14 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         federation, settings = await self._read(request.bucket)
         await self._relearn(request)
         if request.regions and request.everywhere:
-            raise InvalidArgument("geo.invalid_region", "name some regions or ask for all, not both")
+            raise InvalidArgument("geo.invalid_region", "specify either a list of regions or all regions, not both")
         if request.regions or request.everywhere:
             after = replace(settings, regions=checked_regions(federation, request.regions), rules=())
             settings = await self._moved(request, federation, settings, after)
         if request.redirect and not any(one.s3_url for one in federation.charter.members() if settings.holds_all(one)):
             raise InvalidArgument(
                 "geo.no_s3_url",
-                "no region of the bucket has said where its clients find S3",
+                "none of the bucket's regions has an S3 URL configured",
                 hint="run `dwctl region set REGION --s3-url URL` first",
             )
         if request.HasField("redirect"):
@@ -84,7 +84,9 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         regions = self._context.regions
         pact = regions.objects.meta.view.pact(request.bucket)
         if pact is None:
-            raise InvalidArgument("geo.invalid_level", f"bucket {request.bucket} is not strong, so it has no voters")
+            raise InvalidArgument(
+                "geo.invalid_level", f"bucket {request.bucket} does not use strong consistency, so it has no voters"
+            )
         await regions.strong.absent(pact, relearn_without=request.relearn_without)
 
     async def _moved(
@@ -99,7 +101,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
     def _require_survival(
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
     ) -> None:
-        pact, why = self._context.regions.objects.meta.view.pact(bucket), "it is not strong"
+        pact, why = self._context.regions.objects.meta.view.pact(bucket), "it does not use strong consistency"
         if level is Consistency.STRONG or (level is None and pact is not None and pact.state is PactState.ACTIVE):
             config = federation.charter
             survives, why = bucket_config.survival(config, pact or bucket_config.drafted(config, bucket, 0, settings))
@@ -107,8 +109,8 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
                 return
         raise SafetyRefused(
             "geo.no_survival",
-            f"bucket {bucket} misses the survival goal `region`: {why}",
-            hint="that takes --consistency strong, turned on with three regions of which one may be a witness",
+            f"bucket {bucket} does not meet the survival goal `region`: {why}",
+            hint="turn on --consistency strong with three regions, one of which can be a witness",
         )
 
     async def _shown(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
@@ -142,15 +144,15 @@ def _with_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Rep
     seconds = request.rpo_seconds if request.HasField("rpo_seconds") else settings.rpo_seconds
     guard = request.rpo_guard or (settings.rpo_guard if seconds else RpoGuard.OFF)
     if guard not in tuple(RpoGuard):
-        raise InvalidArgument("geo.invalid_rpo", f"the RPO guard is one of {', '.join(RpoGuard)}")
+        raise InvalidArgument("geo.invalid_rpo", f"the RPO guard must be one of {', '.join(RpoGuard)}")
     if 0 < seconds < RPO_SECONDS_MIN:
         raise InvalidArgument(
             "geo.invalid_rpo",
-            f"an RPO is at least {RPO_SECONDS_MIN} s",
-            hint="to lose nothing, use --consistency quorum",
+            f"the RPO must be at least {RPO_SECONDS_MIN} s",
+            hint="for zero data loss, use --consistency quorum",
         )
     if guard != RpoGuard.OFF and not seconds:
-        raise InvalidArgument("geo.invalid_rpo", "the guard needs an RPO", hint="give one with --rpo SECONDS")
+        raise InvalidArgument("geo.invalid_rpo", "the RPO guard requires an RPO", hint="pass --rpo SECONDS")
     return replace(settings, rpo_seconds=seconds, rpo_guard=RpoGuard(guard))
 
 
@@ -178,4 +180,4 @@ def _info(view: ControlView, bucket: str, federation: Federation, settings: Repl
 
 def _in_words(rule: Rule) -> str:
     tags = "".join(f", tag {key!r} = {value!r}" for key, value in rule.tags)
-    return f"{rule.region} gets prefix {rule.prefix!r}{tags}{'' if rule.enabled else ' (disabled)'}"
+    return f"{rule.region} receives prefix {rule.prefix!r}{tags}{'' if rule.enabled else ' (disabled)'}"

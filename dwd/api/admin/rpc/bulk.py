@@ -64,7 +64,9 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
 
     async def ReadObject(self, request: pb.ReadObjectRequest, context: Context) -> AsyncIterator[pb.ObjectChunk]:
         if request.start >= request.end:
-            raise InvalidArgument("admin.empty_range", "the range holds no byte", hint="let it end behind its start")
+            raise InvalidArgument(
+                "admin.empty_range", "the range is empty", hint="specify an end that is greater than the start"
+            )
         wanted = ByteRange(start=request.start, end=request.end)
         reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=wanted)
         async with aclosing(in_chunks(reader.chunks())) as chunks:
@@ -98,7 +100,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
     async def PutPart(self, request_iterator: AsyncIterator[pb.PutPartRequest], context: Context) -> pb.UploadedPart:
         head = await anext(request_iterator, None)
         if head is None or head.chunk:
-            raise InvalidArgument("admin.put_malformed", "a part begins with its head")
+            raise InvalidArgument("admin.put_malformed", "the first message of a part must be its header")
         body = StreamedBody((request.chunk async for request in request_iterator), head.size)
         return _uploaded(await self._bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
 
@@ -116,8 +118,8 @@ def _require_batch(sizes: Sequence[int]) -> None:
     if len(sizes) > BULK_OBJECTS_MAX or sum(sizes) > BULK_BYTES_MAX:
         raise InvalidArgument(
             "admin.batch_too_large",
-            f"one call takes at most {BULK_OBJECTS_MAX} objects, and {BULK_BYTES_MAX} bytes",
-            hint="send them in several calls",
+            f"one call can contain at most {BULK_OBJECTS_MAX} objects and {BULK_BYTES_MAX} bytes",
+            hint="split the batch into several calls",
         )
 
 

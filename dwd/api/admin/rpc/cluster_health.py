@@ -36,17 +36,17 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
     )
     # A slow disk costs neither service nor redundancy: it is said, and the cluster is as healthy as without it.
     reply.reasons.extend(
-        f"node {n.name or n.id}: its log disk is slow (p99 {n.sync_seconds * 1000:.0f} ms); it gives away what it leads"
+        f"node {n.name or n.id}: log disk is slow (p99 {n.sync_seconds * 1000:.0f} ms); it transfers leadership away"
         for n in reply.nodes
         if n.disk_slow
     )
     reply.reasons.extend(
-        f"node {n.name or n.id} has lost {counted(n.audit_lost, 'act')} for the audit trail since it started"
+        f"node {n.name or n.id} has lost {counted(n.audit_lost, 'audit event')} since it started"
         for n in reply.nodes
         if n.audit_lost
     )
     if reply.uncounted_shards and not reply.unknown_shards:
-        reply.reasons.append(f"the blocks of {shards_named(reply.uncounted_shards)} are being counted")
+        reply.reasons.append(f"counting the blocks of {shards_named(reply.uncounted_shards)}")
 
 
 def shards_named(groups: Iterable[int]) -> str:
@@ -61,9 +61,11 @@ def _of_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
         if node.state != "up":
             yield f"node {name} is {node.state}"
         if node.clock_off:
-            yield f"node {name}: its clock is {offset(node.clock_offset_seconds)} that of the others; it leads no group"
+            yield (
+                f"node {name}: clock is {offset(node.clock_offset_seconds)} the other nodes; it cannot lead any group"
+            )
         if node.full:
-            yield f"node {name}: its data disk is full ({node.full}); it takes part in nothing new until it has space"
+            yield f"node {name}: data disk is full ({node.full}); it accepts no new work until space is freed"
 
 
 def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
@@ -72,12 +74,12 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for group in reply.groups:
         if group.leader and names and group.leader not in up:
             who = names.get(group.leader, group.leader)
-            yield f"group {group.group} ({group_kind(group.group)}): its leader, {who}, does not answer"
+            yield f"group {group.group} ({group_kind(group.group)}): leader {who} is not responding"
         for member in group.members:
             if member.state in {"missing", "failed"}:
                 yield f"group {group.group}: the replica on node {member.node} is {member.state}"
             if member.state == "quarantined":
-                why = f"is quarantined, being re-seeded: {group.quarantined}"
+                why = f"is quarantined and being re-seeded: {group.quarantined}"
                 yield f"group {group.group}: the replica on node {member.node} {why}"
         if group.alarm:
             yield f"group {group.group}: {group.alarm}"
@@ -86,11 +88,11 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
 def _of_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
     """The cluster keeps running without its audit log, so it counts as degraded and not as unavailable."""
     if not led:
-        yield f"group {AUDIT_GROUP} (audit) has no leader: access that must be audited first is refused"
+        yield f"group {AUDIT_GROUP} (audit) has no leader: requests that must be audited first are rejected"
     for node in reply.nodes:
         if node.HasField("audit_waiting"):
-            spooled = counted(node.audit_waiting, "act")
-            yield f"node {node.name or node.id} cannot reach the audit trail; its spool holds {spooled}"
+            spooled = counted(node.audit_waiting, "audit event")
+            yield f"node {node.name or node.id} cannot reach the audit log; its spool contains {spooled}"
 
 
 def _of_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
@@ -101,7 +103,7 @@ def _of_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 def _of_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
     if reply.unknown_shards:
-        yield f"not known is what is held by {shards_named(reply.unknown_shards)}: no leader told it in time"
+        yield f"usage of {shards_named(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:
         yield f"{reply.redundancy.blocks_degraded} blocks are not fully redundant"
 

@@ -72,7 +72,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         info = self._info(row, record, federation.charter)
         for described, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
             if self._context.role_of(peer_of(context)) not in CONTENTS:
-                described.no_preview = "your role may not read objects"
+                described.no_preview = "your role is not allowed to read objects"
             elif side is not None:
                 described.preview, described.no_preview = await self._preview(row, side)
         return info
@@ -84,7 +84,9 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         record = await self._find(row, request.key, request.id)
         side = record.current_object if request.current else record.loser_row
         if side is None:
-            raise NotFound("objects.no_such_key", "the current side is a deletion", hint="only the loser has bytes")
+            raise NotFound(
+                "objects.no_such_key", "the current side is a deletion", hint="only the conflicting version has content"
+            )
         objects, deadline = self._context.regions.objects, self._context.deadline()
         async for reply in streamed(await inbox.open_side(objects, row, side, side.size, deadline=deadline)):
             if reply.HasField("head") and not request.current:  # a record's row has its name in place of a time
@@ -199,9 +201,14 @@ async def resolve(
     """Returns the loser's new key, if it got one. Raises InvalidArgument, Unavailable, and as `OpenConflict` does."""
     keep = _CHOICES.get(choice.keep)
     if keep is None or (choice.suffix and keep is not Keep.BOTH):
-        raise InvalidArgument("geo.conflict_choice", "keep current, loser, both or merged; only both takes a suffix")
+        raise InvalidArgument(
+            "geo.conflict_choice",
+            "the choice must be current, `loser`, both or merged; a suffix is valid only with both",
+        )
     if not _HOOK.fullmatch(choice.hook) or (choice.hook and keep is not Keep.MERGED):
-        raise InvalidArgument("geo.conflict_choice", "only merged takes a hook, as REMOTE or REMOTE/PATH")
+        raise InvalidArgument(
+            "geo.conflict_choice", "a hook is valid only with merged, and must be REMOTE or REMOTE/PATH"
+        )
     case.context.gate.require_open()
     if keep is Keep.BOTH:
         suffix = choice.suffix or usual_suffix(case.record, federation.charter)
@@ -212,7 +219,9 @@ async def resolve(
     if keep is not Keep.MERGED:
         await case.keep_one(keep, deadline=deadline)
     elif obstacle := against_merging(case.record):
-        raise InvalidArgument("geo.conflict_choice", f"it cannot be merged: {obstacle}", hint="keep one side, or both")
+        raise InvalidArgument(
+            "geo.conflict_choice", f"cannot merge the conflict: {obstacle}", hint="keep one version, or both"
+        )
     else:
         hook = choice.hook or case.context.meta.view.replication(case.row.name).hook
         await merge_by(webhooks, hook, case, federation.charter, deadline=deadline)
@@ -223,12 +232,14 @@ async def set_strategy(context: AdminContext, bucket: str, *, name: str, hook: s
     """Changes what is given. Raises InvalidArgument; NotFound geo.hook_missing."""
     before = context.meta.view.replication(bucket)
     if name and name not in tuple(Strategy):
-        raise InvalidArgument("geo.strategy", f"a strategy is one of {', '.join(Strategy)}")
+        raise InvalidArgument("geo.strategy", f"the strategy must be one of {', '.join(Strategy)}")
     if keep_days > KEEP_DAYS_MAX:
-        raise InvalidArgument("geo.strategy", f"losers are kept for at most {KEEP_DAYS_MAX} days")
+        raise InvalidArgument("geo.strategy", f"conflicting versions can be kept for at most {KEEP_DAYS_MAX} days")
     strategy = Strategy(name or before.strategy)
     if not _HOOK.fullmatch(hook) or (hook and strategy is not Strategy.MERGE):
-        raise InvalidArgument("geo.strategy", "only the strategy merge takes a hook, as REMOTE or REMOTE/PATH")
+        raise InvalidArgument(
+            "geo.strategy", "a hook is valid only with the merge strategy, and must be REMOTE or REMOTE/PATH"
+        )
     if strategy is Strategy.MERGE:
         hook = hook or before.hook
         remote = context.meta.view.remote(hook.partition("/")[0])

@@ -116,8 +116,8 @@ async def compact_group(
         if node not in holders:
             raise NotFound(
                 "raft.no_member",
-                f"node {request.node} holds no replica of group {group}",
-                hint=f"`dwctl raft member list {group}` shows who does",
+                f"node {request.node} has no replica of group {group}",
+                hint=f"run `dwctl raft member list {group}` to list the members",
             )
         holders = [node]
     return pb.CompactGroupReply(nodes=await map_concurrent(holders, lambda node: _compact(context, node, request)))

@@ -13,11 +13,11 @@ def state_of(report: DeviceReport) -> tuple[str, str]:
     if report.read_only:
         return "read_only", report.read_only
     if report.hung:
-        return "hung", "its disk does not answer; the figures are the last known ones"
+        return "hung", "the disk is not responding; showing the last known values"
     if report.full_seconds is not None:
         return "full", (
-            f"{format_bytes(report.free)} free, {format_bytes(report.reserve)} are kept in reserve; "
-            "delete objects or what else lies on its disk, or add devices"
+            f"{format_bytes(report.free)} free, {format_bytes(report.reserve)} reserved; delete objects or "
+            "other files on the disk, or add devices"
         )
     return "active", ""
 

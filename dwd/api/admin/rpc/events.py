@@ -26,7 +26,7 @@ _BY_SUBJECT = {
     "channel": "set removed",
     "class": "changed disposed",
     "cluster": "created recovered",
-    "compliance": "violated mended break_glass",
+    "compliance": "violated mended break_glass",  # stored text
     "device": "added failed read_only lost retired draining undrained reweighted recovered",
     "failover": "began ended relieved",
     "group": "elected pinned",
@@ -59,7 +59,7 @@ _WHOLE_ID = re.compile(r"[0-9a-f]{16}")
 class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
     async def ListEvents(self, request: pb.ListEventsRequest, context: Context) -> pb.ListEventsReply:
         if request.limit < 0:
-            raise InvalidArgument("event.limit", "a limit is not negative", hint=f"0 means {LIST_DEFAULT}")
+            raise InvalidArgument("event.limit", "the limit must not be negative", hint=f"0 means {LIST_DEFAULT}")
         query = ListEvents(
             after=parse_event_name(request.after) if request.after else 0,
             before=parse_event_name(request.before) if request.before else 0,
@@ -73,7 +73,7 @@ class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
         for kind in sorted(set(query.kinds) - KINDS):
             held, _ = await read_history(self._context, ListEvents(kinds=(kind,), latest=True, limit=1))
             if not held.events:
-                raise unknown("kind of event", kind, KINDS, "`dwctl events` shows the kind of each event")
+                raise unknown("event kind", kind, KINDS, "run `dwctl events` to see the kind of each event")
         page, stale = await read_history(self._context, query)
         return pb.ListEventsReply(
             events=map(event_message, page.events),
@@ -86,7 +86,7 @@ class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
     async def GetEvent(self, request: pb.GetEventRequest, context: Context) -> pb.GetEventReply:
         found, stale = await read_history(self._context, GetEvent(event=parse_event_name(request.id)))
         if found.event is None:
-            raise NotFound("event.not_found", f"there is no event {request.id}", hint="`dwctl events` lists them")
+            raise NotFound("event.not_found", f"event {request.id} not found", hint="run `dwctl events` to list events")
         return pb.GetEventReply(
             event=event_message(found.event),
             causes=map(event_message, found.causes),
@@ -131,8 +131,8 @@ def checked_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
     if len(kinds) > table.KINDS_MAX or not all(table.is_kind(kind) for kind in kinds):
         raise InvalidArgument(
             "event.kind",
-            f"name up to {table.KINDS_MAX} kinds, each of words with dots between them",
-            hint="kinds look like node.down, and node stands for all that begin so",
+            f"specify at most {table.KINDS_MAX} kinds, each made of dot-separated words",
+            hint="use a kind such as node.down, or a prefix such as node",
         )
     return tuple(kinds)
 

@@ -81,7 +81,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def KeyLag(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
         if not bucket or not request.key:
-            raise InvalidArgument("geo.selection", "name a bucket and a key")
+            raise InvalidArgument("geo.selection", "a bucket and a key are required")
         _, peers = await chosen(self._context, bucket, request.region)
         reply = pb.GeoChanges()
         for region in filter(meta.view.replication(bucket).holds, peers):
@@ -89,7 +89,9 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             page = await meta.read_key(bucket, request.key, query, deadline=deadline)
             if not page.sightings:
                 raise NotFound(
-                    "geo.no_such_key", "this region knows no change of that key", hint="ask where it was written"
+                    "geo.no_such_key",
+                    "this region has no record of a change to that key",
+                    hint="run the command in the region where the key was written",
                 )
             shown = page.sightings[: LISTED_MAX // len(peers)]
             reply.changes.extend(self._change(bucket, region, one, _state(one)) for one in shown)
@@ -134,7 +136,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
 
     async def _refusing(self, which: pb.GeoSelection) -> list[tuple[str, Region]]:
         if which.key and not which.bucket:
-            raise InvalidArgument("geo.selection", "name the bucket of the key")
+            raise InvalidArgument("geo.selection", "a key requires a bucket")
         _, peers = await chosen(self._context, which.bucket, which.region)
         found = await backlogs(self._context.meta, bucket=which.bucket, deadline=self._context.deadline())
         return [(one.bucket, peer) for one in found for peer in peers if one.parked and one.region == peer.number]
@@ -144,12 +146,14 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         reply = pb.CompareRegionsReply(began_unix_ms=self._context.clock.unix_ms() + SKEW_MS_MAX)
         mark = _NEXT.fullmatch(request.next or "0:0:")
         if mark is None:
-            raise InvalidArgument("geo.selection", "`next` is not that of an earlier reply")
+            raise InvalidArgument("geo.selection", "`next` is not a value from an earlier response")
         federation, peers = await chosen(self._context, request.bucket, request.region)
         if not peers:
-            why = "is a witness" if federation.own.witness else "is the only one that stores objects"
-            message = f"there is nothing to compare: region {federation.own.name} {why}"
-            raise InvalidArgument("geo.no_peer", message, hint="`dwctl region list` shows which regions store objects")
+            why = "is a witness" if federation.own.witness else "is the only region that stores objects"
+            message = f"nothing to compare: region {federation.own.name} {why}"
+            raise InvalidArgument(
+                "geo.no_peer", message, hint="run `dwctl region list` to see which regions store objects"
+            )
         left = [peer for peer in peers if peer.number >= int(mark[1])]
         if not left:
             return reply
@@ -169,7 +173,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         """Notices buckets that only the other region has. Returns whether it answers."""
         try:
             if not await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS)):
-                reply.comparisons.add(region=region.name, trouble="users, keys or buckets are still on their way")
+                reply.comparisons.add(region=region.name, trouble="users, keys or buckets are still being replicated")
         except DwError as error:
             reply.comparisons.add(region=region.name, trouble=error.message)
             return False
@@ -227,11 +231,13 @@ async def chosen(context: AdminContext, bucket: str = "", region: str = "") -> t
     """Returns the federation with all peers, or the named one. Raises NotFound, InvalidArgument."""
     federation = await context.regions.paxos.federation(deadline=context.deadline())
     if bucket and (await context.meta.read(GetBucket(name=bucket), deadline=context.deadline())).bucket is None:
-        raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket[:64]!r}", hint="see `dwctl bucket list`")
+        raise NotFound("objects.no_such_bucket", f"bucket {bucket[:64]!r} not found", hint="see `dwctl bucket list`")
     peers = () if federation.own.witness else federation.peers()
     if region and federation.charter.named(region) not in peers:
         raise InvalidArgument(
-            "geo.no_peer", f"no objects travel from here to {region}", hint="`dwctl geo status` shows where they go"
+            "geo.no_peer",
+            f"this region does not replicate objects to {region}",
+            hint="run `dwctl geo status` to see the destinations",
         )
     return federation, tuple(peer for peer in peers if region in {"", peer.name})
 
@@ -272,7 +278,7 @@ async def _hindrance(context: AdminContext, backlog: Backlog) -> str:
     """Failures of single versions stand in the shards. Those of whole turns are known to the node that sends."""
     meta, bucket = context.meta, backlog.bucket
     if not meta.view.shared_bucket(bucket):
-        return "it is not shared; `dwctl region accounts` says why"
+        return "the bucket is not shared; run `dwctl region accounts` to see why"
     for route, error in context.regions.sender.troubles().items():
         if (route.bucket, route.region) == (bucket, backlog.region):
             return error.message

@@ -73,7 +73,7 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
             retried=sum(answer.retried for _, answer in answers if answer is not None), unreachable=_silent(answers)
         )
         if block is not None and not reply.retried:
-            raise NotFound("heal.not_parked", f"block {request.block} is not parked on any node that answers")
+            raise NotFound("heal.not_parked", f"block {request.block} has no deferred repair on any reachable node")
         return reply
 
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
@@ -249,13 +249,13 @@ def _alarm(context: AdminContext, total: pb.HealStatusReply) -> None:
     total.violated = age_ms > total.objective_minutes * 60_000
     if total.violated:
         total.alarms.append(
-            f"{total.exposed} blocks are one loss from unreadable, the oldest for {age_ms // 60_000} min: "
-            f"more than the objective of {total.objective_minutes} min"
+            f"{total.exposed} blocks are one failure away from being unreadable, the oldest for "
+            f"{age_ms // 60000} min (objective: {total.objective_minutes} min)"
         )
-    total.alarms.extend(f"node {node.name or node.id} does not answer" for node in total.nodes if node.state != "up")
+    total.alarms.extend(f"node {node.name or node.id} is not responding" for node in total.nodes if node.state != "up")
     if total.unknown_shards:
         total.alarms.append(
-            f"no leader of {shards_named(total.unknown_shards)} answers: what is to be healed there is not known"
+            f"repair status of {shards_named(total.unknown_shards)} is unknown: no leader is responding"
         )
         total.alarms.append(RECOVER)
 
@@ -293,11 +293,15 @@ def wanted_repairs(request: pb.ListRepairsRequest) -> RepairFilter:
     """Raises InvalidArgument."""
     states, causes = {state.value for state in RepairState}, {cause.value for cause in Cause}
     if request.state and request.state not in states:
-        raise InvalidArgument("heal.bad_state", f"no state {request.state!r}: one of {', '.join(sorted(states))}")
+        raise InvalidArgument(
+            "heal.bad_state", f"unknown state {request.state!r}: use one of {', '.join(sorted(states))}"
+        )
     if request.cause and request.cause not in causes:
-        raise InvalidArgument("heal.bad_cause", f"no cause {request.cause!r}: one of {', '.join(sorted(causes))}")
+        raise InvalidArgument(
+            "heal.bad_cause", f"unknown cause {request.cause!r}: use one of {', '.join(sorted(causes))}"
+        )
     if request.block.strip(hexdigits):
-        raise no_match(f"no id of a block begins with {request.block[:40]!r}", "an id has only hex digits")
+        raise no_match(f"{request.block[:40]!r} is not a valid block id prefix", "use hex digits only")
     limit = min(request.limit or 100, LIMIT_MAX)
     return RepairFilter(
         state=request.state,
@@ -313,7 +317,7 @@ def _block(text: str) -> BlockId:
     try:
         return BlockId(bytes.fromhex(text))
     except ValueError:
-        raise InvalidArgument("heal.bad_block", f"a block is 32 hex digits, not {text[:80]!r}") from None
+        raise InvalidArgument("heal.bad_block", f"a block id must be 32 hex digits, not {text[:80]!r}") from None
 
 
 def _node_of(context: AdminContext, device: DeviceId) -> str:

@@ -78,7 +78,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
             deadline=self._context.deadline(),
         )
         if request.kind and not page.jobs and request.kind not in (kinds := self._context.jobs.kinds):
-            raise unknown("kind of job", request.kind, kinds, f"there are: {', '.join(kinds)}")
+            raise unknown("job kind", request.kind, kinds, f"use one of {', '.join(kinds)}")
         return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
@@ -97,7 +97,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
     async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
         action = _ACTIONS.get(request.action)
         if action is None:
-            raise InvalidArgument("job.action", "say pause, resume or cancel")
+            raise InvalidArgument("job.action", "the action must be pause, resume or cancel")
         deadline = self._context.deadline()
         found = await self._context.jobs.get(parse_job_name(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))

@@ -16,8 +16,8 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
 
 JOIN_SECONDS = 15.0
-UNREACHABLE = "see whether these addresses are reachable from here; repeating the join is safe"
-ROTATED = "if the authority was rotated since, make a new token: `dwctl node join-token`; compare the clocks"
+UNREACHABLE = "check that these addresses are reachable from this node; it is safe to retry the join"
+ROTATED = "if the CA was rotated, create a new token with `dwctl node join-token`; also check the clocks"
 """The hint for nodes whose certificates were not signed by the token's authority."""
 
 
@@ -36,7 +36,7 @@ class _EmptyDirectory:
     """An empty directory. A joining node dials addresses, not node ids."""
 
     def address(self, node_id: NodeId) -> str:
-        raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+        raise NotFound("node.unknown", f"this node has no address for node {hex_id(node_id)}")
 
 
 async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
@@ -64,7 +64,7 @@ async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
         await channels.close()
     raise Unavailable(
         "join.no_node_answers",
-        "no node of the cluster let this one in:\n  " + "\n  ".join(failed),
+        "no node in the cluster accepted the join request:\n  " + "\n  ".join(failed),
         hint=ROTATED if untrusted else UNREACHABLE,
     )
 

@@ -37,7 +37,7 @@ class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
         try:
             digest = bytes.fromhex(request.hash)
         except ValueError:
-            raise InvalidArgument("layout.bad_hash", "a plan's hash is hex digits") from None
+            raise InvalidArgument("layout.bad_hash", "the plan hash must be hexadecimal") from None
         made = _plan(self._context, await layouts.apply(self._context, digest, force=request.force))
         made.applied = True
         return made

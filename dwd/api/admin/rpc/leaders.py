@@ -43,9 +43,11 @@ async def at_leader(
     if forwarded or not leader:
         raise Unavailable(
             "raft.no_leader",
-            f"group {group} has no leader now",
-            hint=f"see `dwctl raft status {group}` and try again; if a majority of its voters is gone for good: "
-            "`dwctl cluster recover plan`",
+            f"group {group} currently has no leader",
+            hint=(
+                f"check `dwctl raft status {group}` and retry; if a majority of its voters is permanently lost, "
+                "run `dwctl cluster recover plan`"
+            ),
         )
     return await there(stub_of(context, leader), OPERATION_SECONDS)
 

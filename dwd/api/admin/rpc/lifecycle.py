@@ -69,7 +69,7 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
 
     async def SetStorageClass(self, request: pb.SetStorageClassRequest, context: Context) -> pb.ListStorageClassesReply:
         if request.depot and request.profile:
-            raise InvalidArgument("storage_class.both", "a class has a profile or a depot, not both")
+            raise InvalidArgument("storage_class.both", "a storage class can have a profile or a remote tier, not both")
         if request.depot:
             await set_remote_tier(self._context, request.name, request.depot, by=str(peer_of(context)))
         else:
@@ -102,7 +102,7 @@ async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regi
         buckets = await buckets_of(meta, name)
     if found is None:
         what = holder.name.lower()
-        raise NotFound(f"quota.no_such_{what}", f"there is no {what} {name}", hint=f"see `dwctl {what} list`")
+        raise NotFound(f"quota.no_such_{what}", f"{what} {name} not found", hint=f"see `dwctl {what} list`")
     sizes = objects = 0
     async for held in usage(meta, buckets, deadline=deadline):
         sizes, objects = sizes + held.bytes, objects + held.objects
@@ -159,7 +159,7 @@ def _class(one: ClassView) -> pb.StorageClass:
 
 def _holder(name: str) -> Holder:
     if name not in _HOLDERS:
-        raise InvalidArgument("quota.holder", f"a quota is of a bucket or a user, not of {name[:40]!r}")
+        raise InvalidArgument("quota.holder", f"a quota applies to a bucket or a user, not to {name[:40]!r}")
     return _HOLDERS[name]
 
 

@@ -23,7 +23,7 @@ from dwd.raft.core.types import MemberRole
 from dwd.raft.status import GroupStatus
 
 REACHABLE_SECONDS = 3.0
-TURNING = "witnesses take five nodes; while members change their kind, the shard survives the loss of one node only"
+TURNING = "witnesses require five nodes; while members change role, the shard tolerates the loss of only one node"
 _Verb = pb.ChangeMembersRequest.Verb
 _log = structlog.get_logger("dwd.admin")
 
@@ -48,7 +48,7 @@ async def change_members(
     changed = bool(context.meta.view.topology().setting(name)) and not request.dry_run
     if changed:
         await context.meta.control(SetSetting(name=name, value=""), deadline=context.deadline())
-    remark = "the group has no leader, so its members stay as they are until it has one"
+    remark = "the group has no leader; its membership will not change until it has one"
     return pb.ChangeMembersReply(group=AUDIT_GROUP, membership="auto", remarks=(remark,), changed=changed)
 
 
@@ -68,7 +68,7 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     if before != after and not request.dry_run:
         command = SetSetting(name=pins.setting_of(group), value=after, expected=before)
         await context.meta.control(command, deadline=context.deadline())
-        _log.info("members pinned" if requested else "members left to the cluster", group=group, wanted=after)
+        _log.info("members pinned" if requested else "membership set to automatic", group=group, wanted=after)
     reply = pb.ChangeMembersReply(
         group=group,
         membership="pinned" if requested else "auto",
@@ -89,7 +89,7 @@ def _voters(request: pb.ChangeMembersRequest) -> str:
     if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or group_kind(request.group) != "shard":
         raise InvalidArgument(
             "raft.voters",
-            "voters are 5 or 3+2, and only a shard whose members the cluster chooses has that choice",
+            "voters must be 5 or 3+2, and can only be set for a shard with automatic membership",
             hint="for example: dwctl raft member auto 1 --voters 3+2",
         )
     return THREE_AND_TWO if request.voters == THREE_AND_TWO else ""
@@ -127,7 +127,7 @@ def _changed(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
         case _Verb.REMOVE:
             return pins.remove(base, node, name=request.node)
         case _:
-            raise InvalidArgument("raft.no_verb", "say what is to be done with the member")
+            raise InvalidArgument("raft.no_verb", "no membership operation was specified")
 
 
 def _reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:

@@ -40,8 +40,8 @@ class StreamedBody:
         if self._size is not None and received != self._size:
             raise InvalidArgument(
                 "admin.put_cut_off",
-                f"{received} of {self._size} bytes arrived; nothing was stored",
-                hint="send it again",
+                f"received only {received} of {self._size} bytes; nothing was stored",
+                hint="retry the upload",
             )
 
     def checksum(self) -> Checksum | None:
@@ -52,7 +52,7 @@ async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest
     """Raises InvalidArgument, Conflict objects.precondition_failed, NotFound."""
     first = await anext(requests, None)
     if first is None or first.WhichOneof("part") != "head":
-        raise InvalidArgument("admin.put_malformed", "an upload begins with its head")
+        raise InvalidArgument("admin.put_malformed", "the first message of an upload must be its header")
     head = first.head
     info = await context.objects.put(
         OPERATOR,
@@ -69,7 +69,7 @@ async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest
 async def _chunks_of(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncIterator[bytes]:
     async for request in requests:
         if request.WhichOneof("part") != "chunk":
-            raise InvalidArgument("admin.put_malformed", "after the head an upload holds chunks only")
+            raise InvalidArgument("admin.put_malformed", "an upload can contain only chunks after its header")
         yield request.chunk
 
 
@@ -119,7 +119,7 @@ async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, dea
     """Tells who lives in the bundle of an object, or in the block that is named. Raises NotFound, InvalidArgument."""
     bucket, key = request.bucket, request.key
     if not re.fullmatch(r"([0-9a-f]{32})?", request.block):
-        raise InvalidArgument("admin.block_id", "a block id has 32 hex digits", hint="see `dwctl heal list --json`")
+        raise InvalidArgument("admin.block_id", "a block id must be 32 hex digits", hint="see `dwctl heal list --json`")
     block = BlockId(bytes.fromhex(request.block))
     if not block:
         answer = await meta.read(GetObject(bucket=bucket, key=key, limit=1), deadline=deadline)

@@ -30,7 +30,9 @@ class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):
         node, bucket, key = self._context, request.bucket, request.key
         KEY.check(key)
         if request.offset > OFFSET_MAX:
-            raise InvalidArgument("placement.offset", "no object is that large", hint="leave the offset out")
+            raise InvalidArgument(
+                "placement.offset", "the offset exceeds the maximum object size", hint="omit the offset"
+            )
         deadline = node.deadline()
         await node.objects.bucket(OPERATOR, bucket, deadline=deadline)
         version = parse_version(request.version) if request.version else CURRENT

@@ -91,7 +91,7 @@ def _wanted(
     known = {*context.meta.groups(), *(GroupId(r.group) for a in replies for r in a.replicas)}
     unknown = sorted(set(groups) - known)
     if unknown:
-        raise NotFound("raft.no_group", f"there is no group {unknown[0]}", hint="`dwctl raft status` shows the groups")
+        raise NotFound("raft.no_group", f"group {unknown[0]} not found", hint="run `dwctl raft status` to list groups")
     return tuple(sorted(groups or known))
 
 

@@ -98,15 +98,15 @@ async def apply_recovery(
     waiting = [node for node in order.plan.nodes if node not in done]
     if waiting:
         await _prepare(context, order, waiting, names)
-        yield pb.RecoveryProgress(step=f"{len(order.plan.nodes)} nodes have written the order down")
+        yield pb.RecoveryProgress(step=f"{len(order.plan.nodes)} nodes have saved the recovery plan")
     for node in sorted(waiting, key=lambda n: (not order.on(n), n)):
         await _commit(context, order, node)
         carried = [one.group for one in order.on(node)]
-        what = f"carries on {len(carried)} groups" if carried else "goes on"
+        what = f"resumes {len(carried)} groups" if carried else "continues"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
     if gap := audit_gap(order):
         context.note_event(gap)  # it waits in the spool until the trail has a leader
-    yield pb.RecoveryProgress(step="waiting for control to take the record")
+    yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     groups = [one.group for one in order.installations]
@@ -138,8 +138,10 @@ async def _look(context: AdminContext, places: Sequence[str]) -> frozenset[NodeI
     """Find whoever runs somewhere before anybody is given up; who answered. Raises InvalidArgument."""
     bad = next((place for place in places if not is_address(place)), None)
     if bad is not None or len(places) > PLACES_MAX:
-        what = f"{bad[:80]!r} is no address" if bad is not None else f"more than {PLACES_MAX} addresses"
-        raise InvalidArgument("recover.places", what, hint="addresses are written host:port")
+        what = (
+            f"{bad[:80]!r} is not a valid address" if bad is not None else f"at most {PLACES_MAX} addresses are allowed"
+        )
+        raise InvalidArgument("recover.places", what, hint="use the form host:port")
     found = await context.finder.round(places)
     for _ in range(ROUNDS_MAX - 1):
         known = len(found)
@@ -161,10 +163,12 @@ def _require_gone(
         listed = ", ".join(names.get(node, hex_id(node)) for node in running)
         raise SafetyRefused(
             "recover.node_runs",
-            f"{listed}: heard of a moment ago, though not reached from here to say what is held there",
-            hint="nodes that run are not given up: mend the way to them; if they have new addresses, name them in "
-            "`[cluster] seeds` or with --at; if what they hold is lost, stop dwd there; if they stopped just now, ask "
-            "again in a few seconds",
+            f"{listed}: recently seen running, but unreachable from this node, so the state there is unknown",
+            hint=(
+                "recovery cannot exclude running nodes: fix the network; if they have new addresses, list them in "
+                "`[cluster] seeds` or pass --at; if their data is lost, stop dwd on them; if they just stopped, "
+                "retry in a few seconds"
+            ),
         )
 
 
@@ -188,7 +192,7 @@ async def _ask(context: AdminContext, node: NodeId) -> _Answer | None:
         reply = await call(stub_of(context, node).Inspect, pb.InspectRequest(), seconds=PEER_SECONDS, mutation=False)
         return _Answer(report=decode_report(reply.report), orders=tuple(decode_order(o) for o in reply.orders))
     except DwError as error:
-        _log.info("node does not tell what it has", peer=hex_id(node), error=str(error))
+        _log.info("node did not report its state", peer=hex_id(node), error=str(error))
         return None
 
 
@@ -203,8 +207,8 @@ def _plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
 def _not_a_survivor() -> SafetyRefused:
     return SafetyRefused(
         "recover.not_a_survivor",
-        "the cluster was recovered without the node that was asked",
-        hint="wipe this node; ask one that lives on, with --context",
+        "this node was excluded from an earlier recovery of the cluster",
+        hint="wipe this node, and use --context to connect to a surviving node",
     )
 
 
@@ -212,12 +216,13 @@ def _require_lost(context: AdminContext, plan: RecoveryPlan) -> None:
     if not plan.groups:
         names = _names(context)
         moved = [f"{names.get(hint.node, hex_id(hint.node))} at {hint.address}" for hint in context.finder.moved()]
-        text = f"; {', '.join(moved)}: found at new addresses, of which the cluster learns by itself" if moved else ""
+        text = (
+            f"; {', '.join(moved)}: found at new addresses, which the cluster picks up automatically" if moved else ""
+        )
         raise SafetyRefused(
             "recover.quorum_alive",
             f"all {len(plan.alive)} groups have a leader, or voters that can elect one{text}",
-            hint="nothing has to be given up; if nodes were lost just now, look again in a few seconds; "
-            "see `dwctl raft status`",
+            hint="no recovery is needed; if nodes were just lost, retry in a few seconds; see `dwctl raft status`",
         )
 
 
@@ -241,14 +246,14 @@ def _order(context: AdminContext, plan: RecoveryPlan, wanted: str, ordered_by: s
     if plan.hash != wanted:
         raise Conflict(
             "recover.stale",
-            "what the survivors hold is not what it was when that plan was made; nothing was done",
-            hint="look at the new one: `dwctl cluster recover plan`",
+            "the state of the surviving nodes has changed since the plan was created; nothing was changed",
+            hint="run `dwctl cluster recover plan` and review the new plan",
         )
     if not any(group.chosen for group in plan.groups):
         raise SafetyRefused(
             "recover.nothing_left",
-            "no survivor holds anything of the groups that are lost",
-            hint="bring back a node that held them, or restore from elsewhere",
+            "no surviving node has any data from the lost groups",
+            hint="bring back a node that had a replica, or restore from another source",
         )
     return RecoveryOrder(
         epoch=next_epoch(plan.epoch, secrets.randbits(EPOCH_CHANCE_BITS)),
@@ -292,8 +297,8 @@ async def _prepare(
         if error is not None:
             raise Unavailable(
                 "recover.survivor_silent",
-                f"node {names.get(node, hex_id(node))} did not write the order down: {error.message}",
-                hint="make the same call again; if that node is gone too, make a new plan",
+                f"node {names.get(node, hex_id(node))} did not save the recovery plan: {error.message}",
+                hint="retry the same command; if that node is also lost, create a new plan",
             )
 
 
@@ -310,7 +315,7 @@ async def commit_here(context: AdminContext, epoch: int) -> None:
     if context.recovery.epoch == epoch:
         return
     if all(order.epoch != epoch for order in context.recovery.orders()):
-        raise Conflict("recover.other_order", "this node has no such order", hint="make a new plan")
+        raise Conflict("recover.other_order", "this node has not saved that recovery plan", hint="create a new plan")
     await context.recovery.obey()
 
 

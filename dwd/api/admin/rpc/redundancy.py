@@ -54,7 +54,7 @@ async def bucket_redundancy(
     """`shards` holds the leaders' reports, and `silent` the nodes that did not answer. Raises NotFound, Unavailable."""
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:
-        raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
+        raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
     topology = context.meta.view.topology()
     choice = choice_on(policy_of(row, topology), context.topology.layout(), topology)
     found = BucketRedundancy(promised=choice.profile.losses_survived)
@@ -65,10 +65,12 @@ async def bucket_redundancy(
         found.stored = None if rows is None or found.stored is None else _sum(context, found.stored, rows)
         if survival is None:
             waited = ", ".join(silent)
-            found.unknown = f"the leader of shard {group} did not answer" + (f" ({waited})" if waited else "")
+            found.unknown = f"the leader of shard {group} did not respond" + (f" ({waited})" if waited else "")
         elif survival.rows_tell:
             if rows is None:
-                found.unknown = f"shard {group} does not count its blocks yet: see `dwctl worker list` for meta.version"
+                found.unknown = (
+                    f"shard {group} does not count its blocks yet; check meta.version in `dwctl worker list`"
+                )
             else:
                 _count_rows(found, rows)
         elif survival.counts is None:

@@ -100,8 +100,8 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         if row is None or not others:
             raise Conflict(
                 "geo.no_clash",
-                f"this region and another do not each have a bucket of their own named {request.bucket[:64]!r}",
-                hint="`dwctl region accounts` lists the names that clash",
+                f"bucket name {request.bucket[:64]!r} does not conflict with a bucket in another region",
+                hint="run `dwctl region accounts` to list conflicting names",
             )
         commands = [clashes.asked_merge(meta.view, federation, one) for one in others]
         merged = [

@@ -38,7 +38,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
         peer = peer_of(context)
         if peer.kind is not PeerKind.JOIN:
-            raise PermissionDenied("token.needed", "joining takes a join token's certificate")
+            raise PermissionDenied("token.needed", "joining requires the certificate from a join token")
         joining = JoiningNode(
             node=NodeId(parse_hex_id(request.node_id)),
             name=request.name,
@@ -62,7 +62,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
 
     async def SetWorker(self, request: pb.SetWorkerRequest, context: Context) -> pb.SetWorkerReply:
         if request.paused or request.HasField("pace"):
-            require_admin_for(self._context, peer_of(context), "hold back the worker", [request.name])
+            require_admin_for(self._context, peer_of(context), "pause or throttle worker", [request.name])
         return await workers.set_worker(self._context, request)
 
     async def ListSettings(self, request: pb.ListSettingsRequest, context: Context) -> pb.ListSettingsReply:
@@ -153,7 +153,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
 
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:
-            raise InvalidArgument("user.bad_name", "name the user whose key it is")
+            raise InvalidArgument("user.bad_name", "a user is required to create an access key")
         made = await users.create_access_key(self._context, request.user)
         now_ms = self._context.clock.unix_ms()
         return pb.AccessKey(id=made.id, user=request.user, secret=made.secret, enabled=True, created_unix_ms=now_ms)

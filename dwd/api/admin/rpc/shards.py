@@ -76,7 +76,9 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         if not own.meta.leads(CONTROL_GROUP):
             leader = own.host.leader_node(CONTROL_GROUP)
             if not leader or from_node(context):
-                raise Unavailable("raft.no_leader", "control has no leader now", hint="see `dwctl raft status 0`")
+                raise Unavailable(
+                    "raft.no_leader", "the control group currently has no leader", hint="see `dwctl raft status 0`"
+                )
             stub = shards_pb2_grpc.ShardsStub(own.channels.to(leader))
             return await call(stub.ForecastShards, request, seconds=2 * PEER_SECONDS, mutation=False)
         return pb.ForecastShardsReply(

@@ -306,9 +306,9 @@ def certificate_alarms(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Au
         found = node.certificate
         if found.alarm:
             reason = f": {found.failing}" if found.failing else ""
-            lines.append(f"node {node.name or node.id}: its certificate {_ends(found.ends_unix_ms, now_ms)}{reason}")
+            lines.append(f"node {node.name or node.id}: certificate {_ends(found.ends_unix_ms, now_ms)}{reason}")
     lines += [
-        f"authority {one.name}, which signs all certificates, {_ends(one.ends_unix_ms, now_ms)}"
+        f"CA {one.name}, which signs all certificates, {_ends(one.ends_unix_ms, now_ms)}"
         for one in authorities
         if one.alarm and one.state == "signing"
     ]
@@ -323,7 +323,7 @@ def is_urgent(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority])
 
 def _ends(ends_ms: int, now_ms: int) -> str:
     left = (ends_ms - now_ms) / 1000
-    return "has expired" if left <= 0 else f"ends in {time_left(left)}"
+    return "has expired" if left <= 0 else f"expires in {time_left(left)}"
 
 
 def _alarm(life: Life, now_ms: int) -> str:

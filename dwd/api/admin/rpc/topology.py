@@ -28,8 +28,8 @@ GOALS_MAX = 500
 class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
     async def ShowTree(self, request: pb.ShowTreeRequest, context: Context) -> pb.ShowTreeReply:
         if request.down_to not in {"", *LEVELS}:
-            hint = f"one of {', '.join(LEVELS)}"
-            raise InvalidArgument("topology.no_such_level", f"not a level: {request.down_to[:40]!r}", hint=hint)
+            hint = f"use one of {', '.join(LEVELS)}"
+            raise InvalidArgument("topology.no_such_level", f"unknown level {request.down_to[:40]!r}", hint=hint)
         assessor = self._context.survival.assessor
         return await assessor.survey.aside(partial(tree_reply, await assessor.picture(), request.down_to or LEVELS[-1]))
 
@@ -38,7 +38,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         if request.bucket:
             row = (await meta.read(GetBucket(name=request.bucket), deadline=self._context.deadline())).bucket
             if row is None:
-                message = f"there is no bucket {request.bucket[:64]!r}"
+                message = f"bucket {request.bucket[:64]!r} not found"
                 raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
             rows = [row]
         else:
@@ -69,7 +69,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         named = [node_named(topology, name) for name in request.nodes]
         rows = list(dict.fromkeys([*named, *(zone_named(topology, request.zone) if request.zone else ())]))
         if not rows:
-            raise InvalidArgument("node.not_named", "say which nodes", hint="name them, or their zone with --zone")
+            raise InvalidArgument("node.not_named", "no nodes were specified", hint="specify nodes, or pass --zone")
         parts.assessor.require_version("maintenance")
         names = [row.name for row in rows]
         if not request.seconds:

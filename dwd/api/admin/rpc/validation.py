@@ -105,9 +105,9 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
     """
     rules = replace(without(await rules_of(context, bucket), unset), **given.changed())
     if len(rules.types) > TYPES_MAX:
-        raise InvalidArgument("objects.too_many_types", f"a bucket names at most {TYPES_MAX} types")
+        raise InvalidArgument("objects.too_many_types", f"a bucket can allow at most {TYPES_MAX} types")
     if len(rules.schema.encode()) > SCHEMA_BYTES_MAX:
-        raise InvalidArgument("objects.schema_too_large", f"a schema has at most {SCHEMA_BYTES_MAX:,} bytes")
+        raise InvalidArgument("objects.schema_too_large", f"a schema can be at most {SCHEMA_BYTES_MAX:,} bytes")
     rules = replace(rules, types=tuple(map(check_allowed, rules.types)))
     await in_turns(build_validator(rules))
     await await_version(context, RULES_VERSION)

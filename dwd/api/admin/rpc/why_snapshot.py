@@ -37,7 +37,7 @@ def with_pending(
     """Adds to each node the settings that have not taken effect there, and what autopilot means to do with it."""
     behind = {one.node: one for one in settings if one.behind}
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
-    waits = {one.row.name: one.waits_for or "it is due, and goes once its removal is found safe" for one in dead}
+    waits = {one.row.name: one.waits_for or "removal is due and starts once the safety check passes" for one in dead}
     nodes = []
     for node in snapshot.nodes:
         reported = behind.get(node.name, settings_pb2.SettingOnNode())

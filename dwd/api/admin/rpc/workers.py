@@ -52,7 +52,7 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
     """
     if request.HasField("pace") and not PACE_FULL <= request.pace <= PACE_MAX:
         raise InvalidArgument(
-            "worker.bad_pace", f"a pace goes from {PACE_FULL:g} to {PACE_MAX:g}, not {request.pace:g}"
+            "worker.bad_pace", f"the pace must be between {PACE_FULL:g} and {PACE_MAX:g}, not {request.pace:g}"
         )
     topology = context.meta.view.topology()
     chosen = [node_named(topology, request.node)] if request.node else topology.nodes
@@ -66,8 +66,8 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
         names = ", ".join(row.name for row, _ in failed)
         raise Unavailable(
             "worker.not_everywhere",
-            f"changed on {changed} of {len(chosen)} nodes; no answer from {names}",
-            hint="again once they answer: what is set stays set",
+            f"changed on {changed} of {len(chosen)} nodes; no response from {names}",
+            hint="retry when those nodes are reachable; the other nodes keep the change",
         ) from failed[0][1]
     return pb.SetWorkerReply(changed=changed)
 

@@ -32,7 +32,7 @@ from dwd.meta.records import until_uncontended
 from dwd.net.middleware.current import changed
 
 CHANGES_SHOWN = 5
-_SEE = "`dwctl settings history` shows the versions"
+_SEE = "run `dwctl settings history` to list versions"
 
 
 @frozen
@@ -76,8 +76,8 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
     """Raises InvalidArgument settings.twice, settings.ineffective, and whatever `check_edits` raises."""
     edits = {edit.key: edit.value for edit in requested}
     if twice := [edit.key for edit in requested if edits[edit.key] != edit.value]:
-        message = f"{key_words(context, twice[0])} is given two values"
-        raise InvalidArgument("settings.twice", message, hint="name it once")
+        message = f"{key_words(context, twice[0])} is specified twice"
+        raise InvalidArgument("settings.twice", message, hint="specify it only once")
     proposal = check_edits(context, edits, snapshot)
     proposal.require_effective()
     return Plan(version=snapshot.version, proposal=proposal)
@@ -127,7 +127,11 @@ async def apply_plan(
         plan = await make_plan(context, planner, expected=expected)
         return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
 
-    busy = Busy("settings.contended", "others keep changing the settings; nothing was changed", hint="try again")
+    busy = Busy(
+        "settings.contended",
+        "the settings keep being changed concurrently; your change was not applied",
+        hint="try again",
+    )
     return await until_uncontended("the settings", attempt, conflict="meta.settings_changed", busy=busy)
 
 
@@ -140,10 +144,12 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Sn
     changes = [row for row in snapshot.changes if name in {"", split_key(row.key)[0]}]
     if to is None:
         if not changes:
-            raise NotFound("settings.no_history", f"no change of {name or 'any setting'} is kept", hint=_SEE)
+            raise NotFound(
+                "settings.no_history", f"the history contains no change to {name or 'any setting'}", hint=_SEE
+            )
         to = changes[0].version - 1
     if not snapshot.oldest <= to <= snapshot.version:
-        message = f"the history has versions {snapshot.oldest} to {snapshot.version}, not {to}"
+        message = f"version {to} is not in the history, which has versions {snapshot.oldest} to {snapshot.version}"
         raise NotFound("settings.no_such_version", message, hint=_SEE)
     undone = [row for row in changes if row.version > to]
     switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.all())})
@@ -156,8 +162,8 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Sn
         pinned=True,
         reason=f"rollback to version {to}",
         notes=(
-            *(f"{key_words(context, key)} is left out: its owner was removed since." for key in gone),
-            *(f"{key_words(context, key)} is left out: only `dwctl compliance` changes it." for key in switches),
+            *(f"{key_words(context, key)} is skipped: its owner has been removed." for key in gone),
+            *(f"{key_words(context, key)} is skipped: only `dwctl compliance` can change it." for key in switches),
         ),
     )
 
@@ -176,7 +182,9 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         await meta.refresh_view(deadline=context.deadline())
     except Unavailable as error:
         message = f"the settings were changed, but {error.message}"
-        raise Unavailable(error.code, message, hint="see them with `dwctl settings history` on another node") from error
+        raise Unavailable(
+            error.code, message, hint="run `dwctl settings history` on another node to see the change"
+        ) from error
     return receipts[0].count
 
 
@@ -194,11 +202,13 @@ def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[Sett
     ]
     if len(changes) > CHANGES_SHOWN:
         lines.append(f"  and {len(changes) - CHANGES_SHOWN} more")
-    text = "were changed meanwhile, so nothing was done:" if lines else f"stand at version {snapshot.version}"
+    text = (
+        "were changed concurrently, so your change was not applied:" if lines else f"are at version {snapshot.version}"
+    )
     return Conflict(
         "settings.changed",
         "\n".join((f"the settings {text}", *lines)),
-        hint="look at `dwctl settings history`, then run the command again if you still want it",
+        hint="check `dwctl settings history`, then run the command again if it is still needed",
         version=snapshot.version,
     )
 

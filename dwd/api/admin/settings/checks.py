@@ -37,8 +37,8 @@ def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -
     elif not values.stored.setting(place):
         raise InvalidArgument(
             "settings.no_such_depot",
-            f"{setting.name} would name a depot that this cluster does not have, or has no more",
-            hint="`dwctl storage-class set CLASS --remote REMOTE/BUCKET` makes one",
+            f"{setting.name} would refer to a remote tier that does not exist",
+            hint="run `dwctl storage-class set CLASS --remote REMOTE/BUCKET` to create one",
         )
 
 
@@ -68,16 +68,18 @@ def _has_devices(setting: AnySetting, context: AdminContext, values: Values) -> 
 def _is_sent_to(context: AdminContext, values: Values) -> None:
     federation = context.meta.view.federation()
     if federation is None:
-        raise without_effect(BANDWIDTH, "this cluster knows no other region", hint="see `dwctl region --help`")
+        raise without_effect(BANDWIDTH, "this cluster has no other regions", hint="see `dwctl region --help`")
     if values.scope.region == federation.own.number:
-        raise without_effect(BANDWIDTH, "a region sends nothing to itself", hint="name the region that receives")
+        raise without_effect(BANDWIDTH, "a region does not replicate to itself", hint="specify the destination region")
 
 
 def _is_not_past(context: AdminContext, values: Values) -> None:
     limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
     if limit is not None and limit < active:
         raise without_effect(
-            VERSION_MAX, f"version {active} is active, and a setting does not lower it", hint=f"give {active} or more"
+            VERSION_MAX,
+            f"version {active} is already active, and a setting cannot lower it",
+            hint=f"specify {active} or higher",
         )
 
 

@@ -30,26 +30,32 @@ def setting_named(context: AdminContext, name: str) -> AnySetting:
         return CATALOGUE[name]
     name = name[:NAME_CHARACTERS_SHOWN]
     if any(name == f"{row.section}.{row.key}" for row in context.settings()):
-        hint = "it stands in each node's dwd.toml, which is read at the start; `dwctl config show` shows it"
+        hint = "set it in each node's dwd.toml, which is read at startup; see `dwctl config show`"
     elif near := _nearest(name):
-        hint = f"did you mean {near}? `dwctl settings list` shows all"
+        hint = f"did you mean {near}? Run `dwctl settings list` to list all settings"
     else:
-        hint = "`dwctl settings list` shows those there are"
-    raise NotFound("settings.unknown", f"the cluster has no setting {name!r}", hint=hint)
+        hint = "run `dwctl settings list` to list all settings"
+    raise NotFound("settings.unknown", f"unknown cluster setting {name!r}", hint=hint)
 
 
 def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", region: str = "") -> Scope:
     """Raises NotFound; InvalidArgument where more than one is named."""
     view = context.meta.view
     if sum(map(bool, (node, bucket, region))) > 1:
-        raise InvalidArgument("settings.scopes", "a value is for one node, bucket or region", hint="name only one")
+        raise InvalidArgument(
+            "settings.scopes", "a value can apply to only one node, bucket or region", hint="specify only one"
+        )
     if bucket and view.bucket(bucket) is None:
-        raise NotFound("objects.no_such_bucket", f"no bucket {bucket[:63]!r}", hint="`dwctl bucket list` shows them")
+        raise NotFound(
+            "objects.no_such_bucket",
+            f"bucket {bucket[:63]!r} not found",
+            hint="run `dwctl bucket list` to list buckets",
+        )
     if not region:
         return Scope(node=node_named(view.topology(), node).node if node else None, bucket=bucket)
     federation = view.federation()
     if federation is None:
-        raise NotFound("geo.no_such_region", "this cluster knows no regions", hint="see `dwctl region --help`")
+        raise NotFound("geo.no_such_region", "this cluster has no regions", hint="see `dwctl region --help`")
     return Scope(region=federation.charter.named(region).number)
 
 
@@ -58,10 +64,12 @@ def require_scope(setting: AnySetting, scope: Scope) -> None:
     level = scope.level
     if level in {Level.CLUSTER, setting.per}:
         return
-    hint = f"leave out --{level}" + (f", or give --{setting.per}" if setting.per else "")
+    hint = f"omit --{level}" + (f", or pass --{setting.per}" if setting.per else "")
     if level is Level.BUCKET and setting in _IN_THE_BUCKET:
-        hint = f"`dwctl bucket show` tells a bucket's own, and `dwctl bucket {_IN_THE_BUCKET[setting]}` changes it"
-    raise InvalidArgument("settings.scope", f"{setting.name} cannot be set for one {level}", hint=hint)
+        hint = (
+            f"use `dwctl bucket show` to see a bucket's value and `dwctl bucket {_IN_THE_BUCKET[setting]}` to change it"
+        )
+    raise InvalidArgument("settings.scope", f"{setting.name} cannot be set per {level}", hint=hint)
 
 
 def scope_words(context: AdminContext, scope: Scope) -> str:

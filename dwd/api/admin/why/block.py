@@ -14,11 +14,11 @@ from dwd.blocks.healing.core.needs import BlockNeeds, Cause
 SERVING = frozenset({"active", "draining", "full", "read_only"})
 """States of devices whose fragments can be read."""
 _REPAIRS = {
-    Cause.MISSING: "repair, which rebuilds a fragment that is missing",
-    Cause.DEAD: "repair, which rebuilds what a dead device held",
-    Cause.LOAN: "repair, which brings a fragment back from the device that stood in",
-    Cause.WEAKER: "repair, which stores it anew: too few devices were up when it was written",
-    Cause.MOVE: "rebalancing, which moves a fragment to where the newest layout wants it",
+    Cause.MISSING: "repair to rebuild a missing fragment",
+    Cause.DEAD: "repair to rebuild a fragment from a dead device",
+    Cause.LOAN: "repair to move a fragment back from its handoff device",
+    Cause.WEAKER: "repair to re-encode it, because too few devices were up when it was written",
+    Cause.MOVE: "rebalancing to move a fragment to its location in the newest layout",
 }
 
 
@@ -54,11 +54,11 @@ def explain(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
 def status_of(snapshot: ClusterSnapshot, block: BlockSnapshot) -> str:
     assessment = block.verdict
     if assessment is None:
-        return "its fragments are not judged here"
+        return "not evaluated on this node"
     if not block.is_readable(snapshot):
-        return "not readable now"
+        return "currently unreadable"
     if assessment.degraded or away(snapshot, block):
-        return "readable, with less redundancy than it should have"
+        return "readable but degraded"
     return "whole"
 
 
@@ -73,18 +73,18 @@ def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]
     about = "the block"
     for device in snapshot.devices:
         if device.id in block.devices and device.state not in SERVING:
-            what = f"device {device.id[:8]} of {device.node_name}, which is {device.state.replace('_', ' ')}"
+            what = f"device {device.id[:8]} on {device.node_name}, which is {device.state.replace('_', ' ')}"
             yield Reason(about=about, waits_for=what, next=f"dwctl why {device.id[:8]}")
     assessment = block.verdict
     parked = next((parked for parked in snapshot.parked if parked.block == block.id), None)
     if parked is not None:
         again = format_duration(parked.again_seconds)
-        what = f"its repair, which was tried {parked.tries} times and is tried again in {again}: {parked.reason}"
+        what = f"repair, which failed {parked.tries} times and retries in {again}: {parked.reason}"
         yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
     elif assessment is None or not block.is_readable(snapshot):
         return
     elif assessment.cause is not None:
         yield Reason(about=about, waits_for=_REPAIRS[assessment.cause], next="dwctl heal status")
     elif assessment.stranded or (assessment.degraded and not away(snapshot, block)):
-        what = "a device that takes a fragment and holds no other of the block"
-        yield Reason(about=about, waits_for=what, next="add a device or a node, or start those that are down")
+        what = "a writable device that has no other fragment of the block"
+        yield Reason(about=about, waits_for=what, next="add a device or a node, or start the ones that are down")

@@ -27,26 +27,28 @@ def reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reaso
         case "full":
             since = "" if device.full_seconds is None else f", full for {format_duration(device.full_seconds)}"
             room_elsewhere = any(other.state == "active" for other in snapshot.devices)
-            drain = f"move data away: dwctl device drain {device.id}" if room_elsewhere else "add devices or nodes"
-            ways = ["delete objects", "make room on its file system", *([drain] if led else [])]
-            what = f"space on its disk{since}: {device.reason}"
+            drain = f"drain it: dwctl device drain {device.id}" if room_elsewhere else "add devices or nodes"
+            ways = ["delete objects", "free space on its file system", *([drain] if led else [])]
+            what = f"free space on its disk{since}: {device.reason}"
             yield Reason(about=about, waits_for=what, next=f"{', '.join(ways[:-1])}, or {ways[-1]}")
         case "failed":
-            what = f"its disk: {device.reason or 'its node does not serve it'}"
-            after = f"bring the disk back where it was; if it is gone for good: {retire}"
+            what = f"its disk: {device.reason or 'its node is not serving it'}"
+            after = f"mount the disk at its original path; if it is permanently lost: {retire}"
             yield Reason(about=about, waits_for=what, next=after)
         case "read_only":
-            what = f"its file system to take writes: {device.reason}"
-            yield Reason(about=about, waits_for=what, next="mount it for writing again, or replace the disk")
+            what = f"its file system to become writable: {device.reason}"
+            yield Reason(about=about, waits_for=what, next="remount it read-write, or replace the disk")
         case "hung":
-            what = "its disk, which does not answer"
-            yield Reason(about=about, waits_for=what, next=f"see the kernel's log of {device.node_name} about the disk")
+            what = "its disk, which is not responding"
+            yield Reason(
+                about=about, waits_for=what, next=f"check the kernel log on {device.node_name} for disk errors"
+            )
         case "rebuilding":
-            yield Reason(about=about, waits_for="its index, which is being made from its volumes")
+            yield Reason(about=about, waits_for="its index to be rebuilt from its volumes")
         case "unreachable":
-            what = f"its node {device.node_name}, which does not answer"
+            what = f"its node {device.node_name}, which is not responding"
             yield Reason(about=about, waits_for=what, next=f"dwctl why {device.node_name}")
         case "lost":
-            yield Reason(about=about, waits_for="its data to be rebuilt elsewhere", next="dwctl heal status")
+            yield Reason(about=about, waits_for="its data to be rebuilt on other devices", next="dwctl heal status")
         case _:
             return

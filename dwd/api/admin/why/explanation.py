@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.events.commands import EventRow
 
-RECOVER = "if a majority of a group's voters is gone for good: dwctl cluster recover plan"
+RECOVER = "if a majority of a group's voters is permanently lost: dwctl cluster recover plan"
 
 
 @frozen

@@ -63,13 +63,15 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
             return replace(found, events=tuple(events[-EVENTS_MAX:]))
     for kind, name in readings:
         if kind in _REMEMBERED and (last := await _latest(context, snapshot, (f"{_REMEMBERED[kind]}/{name}",))):
-            return Explanation(id=name, what=kind, standing="it does not exist any more", events=last)
+            return Explanation(id=name, what=kind, standing="no longer exists", events=last)
     raise NotFound(
         "why.not_found",
-        f"nothing is called {wanted[:63]!r}",
-        hint="jobs look like j142, alerts like a17, groups and shards are numbers (`dwctl raft status`) or control; "
-        "nodes and devices have names and ids (`dwctl node list`, `dwctl device list`), blocks ids "
-        "(`dwctl heal status`), buckets names, objects are BUCKET/KEY; or cluster, or upgrade",
+        f"{wanted[:63]!r} not found",
+        hint=(
+            "specify a job (j142), an alert (a17), a group or shard number (`dwctl raft status`), a node (`dwctl "
+            "node list`), a device (`dwctl device list`), a block id (`dwctl heal status`), a bucket, an object "
+            "(BUCKET/KEY), `control`, `cluster` or `upgrade`"
+        ),
     )
 
 
@@ -118,7 +120,7 @@ async def _device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -
     found = [one for one in snapshot.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
     if len(found) > 1:
         listed = ", ".join(one.id for one in found)
-        raise InvalidArgument("why.ambiguous", f"several devices begin with {name}: {listed}", hint="say more of it")
+        raise InvalidArgument("why.ambiguous", f"{name} matches several devices: {listed}", hint="use a longer id")
     if not found:
         return None
     beginnings = {found[0].id[:end] for end in range(SHORT_CHARS_MIN, len(found[0].id) + 1)}
@@ -167,15 +169,15 @@ def _explain_bucket(
     """`shards`: the groups that hold it."""
     reasons: list[Reason] = []
     if deleting:
-        waits_for = "its shards to agree that it is empty, which a worker asks them for"
+        waits_for = "its shards to confirm that it is empty; a background worker checks this"
         reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
     for number in shards:
         if not snapshot.is_led(number):
             reasons += group.reasons_of(snapshot, number)
     served = [number for number in shards if snapshot.is_led(number)]
-    status = "served" if len(served) == len(shards) else "not served" if not served else "served in part"
+    status = "served" if len(served) == len(shards) else "not served" if not served else "partially served"
     if snapshot.degraded:
-        what = f"repair: {snapshot.degraded} blocks of the cluster, of this bucket or others, are not as they should be"
+        what = f"repair: {snapshot.degraded} blocks are degraded across the cluster, in this or other buckets"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
     about = (subjects.bucket(name),)
     return Explanation(id=name, what="bucket", standing=status, reasons=(*reasons, *jobs), subjects=about)
@@ -198,7 +200,11 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
         what = f"{snapshot.degraded} blocks to be repaired"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
     elif snapshot.degraded is None:
-        what = "new leaders to count their blocks" if snapshot.uncounted else "leaders that answer: it is not known"
+        what = (
+            "new leaders to count their blocks"
+            if snapshot.uncounted
+            else "shard leaders to respond; until then it is unknown"
+        )
         reasons.append(Reason(about="redundancy", waits_for=what))
     return Explanation(
         id=snapshot.name, what="cluster", standing=snapshot.health, reasons=tuple(dict.fromkeys(reasons))
@@ -219,5 +225,7 @@ async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> 
         for aim, assessment in short[:NAMED_MAX]
     ]
     if more := len(short) - len(found):
-        found.append(Reason(about=f"each of {more} more buckets", waits_for="its goal", next="dwctl topology goals"))
+        found.append(
+            Reason(about=f"each of {more} more buckets", waits_for="its survival goal", next="dwctl topology goals")
+        )
     return tuple(found)

@@ -14,7 +14,7 @@ BEHIND = frozenset({"probe", "snapshot"})
 
 
 def explain(snapshot: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
-    led = f"led by {group.leader}" if group.leader else "without a leader"
+    led = f"led by {group.leader}" if group.leader else "no leader"
     return Explanation(
         id=str(group.group),
         what="shard" if group_kind(group.group) == "shard" else "group",
@@ -33,22 +33,22 @@ def reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]
     """What it waits for."""
     silent = [name for name, _ in group.members if not snapshot.is_up(name)]
     if not group.leader:
-        who = f" while {', '.join(silent)} {'does' if len(silent) == 1 else 'do'} not answer" if silent else ""
-        after = f"start the nodes that do not answer; {RECOVER}" if silent else "dwctl raft status"
+        who = f" while {', '.join(silent)} {'is' if len(silent) == 1 else 'are'} unreachable" if silent else ""
+        after = f"start the unreachable nodes; {RECOVER}" if silent else "dwctl raft status"
         yield Reason(about=group.name, waits_for=f"a leader{who}", next=after)
     elif not snapshot.is_up(group.leader):
-        yield Reason(about=group.name, waits_for=f"its leader {group.leader}, which does not answer, or another one")
+        yield Reason(about=group.name, waits_for=f"its leader {group.leader} to respond, or for a new leader")
     for name, state in group.members:
         about = f"{group.name}, replica on {name},"
         if not snapshot.is_up(name):
             if group.leader and name != group.leader:
-                what = "its node, which does not answer"
+                what = "its node, which is not responding"
                 yield Reason(about=about, waits_for=what, next=f"dwctl why {name}")
         elif state == "quarantined":
-            yield Reason(about=about, waits_for=f"the leader's state: it is quarantined ({group.quarantined})")
+            yield Reason(about=about, waits_for=f"a snapshot from the leader: it is quarantined ({group.quarantined})")
         elif state in BEHIND:
-            yield Reason(about=about, waits_for="what it lacks of the log or the state; it is on its way")
+            yield Reason(about=about, waits_for="missing log entries or a snapshot; it is catching up")
         elif state not in FINE:
-            yield Reason(about=f"{about} {state},", waits_for="a new one, made by the leader")
+            yield Reason(about=f"{about} {state},", waits_for="the leader to re-create it")
     if group.alarm:
         yield Reason(about=group.name, waits_for=f"an operator: {group.alarm}", next="dwctl raft status")

@@ -34,7 +34,7 @@ def about(context: AdminContext, names: set[str], *, arguments: set[str] | None 
 def reason_of(row: JobRow) -> Reason:
     """Says what a live job waits for, as a reason of the thing that it concerns."""
     name = job_name(row.job)
-    what = "an operator, who paused it" if row.state is JobState.PAUSED else row.blocker or f"step {row.step_name}"
+    what = "an operator to resume it" if row.state is JobState.PAUSED else row.blocker or f"step {row.step_name}"
     return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
 
 
@@ -46,7 +46,7 @@ def _status(context: AdminContext, row: JobRow) -> str:
     if row.total:
         text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
     if row.runner:
-        text += f", run by {node_name(context.meta.view.topology(), row.runner)}"
+        text += f", running on {node_name(context.meta.view.topology(), row.runner)}"
     silent = max(0.0, (_now_ms(context) - stamp_ms(row.updated)) / 1000)
     return f"{text}; last report {format_duration(silent)} ago"
 
@@ -57,16 +57,20 @@ def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> l
         return []
     if not snapshot.is_led(CONTROL_GROUP):
         return [
-            Reason(about=id_, waits_for="control to have a leader that answers: no job moves without", next=RECOVER)
+            Reason(
+                about=id_,
+                waits_for="the control group to have a reachable leader; no job can run without one",
+                next=RECOVER,
+            )
         ]
     if row.state is JobState.PAUSED:
-        return [Reason(about=id_, waits_for="an operator, who paused it", next=f"dwctl job resume {id_}")]
+        return [Reason(about=id_, waits_for="an operator to resume it", next=f"dwctl job resume {id_}")]
     if not row.runner:
-        return [Reason(about=id_, waits_for="a node to take it, which takes a few seconds")]
+        return [Reason(about=id_, waits_for="a node to pick it up, which takes a few seconds")]
     runner = node_name(context.meta.view.topology(), row.runner)
     if row.lease_until < _now_ms(context) or not snapshot.is_up(runner):
-        went = f"{runner}, which runs it, went silent"
-        return [Reason(about=went, waits_for="another node to take it, which takes a few seconds")]
+        went = f"the job, whose node {runner} stopped responding,"
+        return [Reason(about=went, waits_for="another node to take over, which takes a few seconds")]
     return [Reason(about=f"step {row.step_name}", waits_for=row.blocker)] if row.blocker else []
 
 

@@ -33,7 +33,7 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
     if not snapshot.is_led(shard):
-        status = f"not served, because shard {shard} has no leader that answers"
+        status = f"not served, because shard {shard} has no reachable leader"
         waiting = group.reasons_of(snapshot, shard)
         return Explanation(id=name, what="object", standing=status, reasons=waiting, subjects=about)
     query = GetObject(bucket=bucket, key=key, limit=BLOCKS_MAX)
@@ -43,7 +43,7 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     blocks = [_assessed(context, shard, one) for one in owned.values()]
     states = Counter(block.status_of(snapshot, one) for one in blocks)
     text = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
-    text = (text + ("; later blocks were not looked at" if answer.more else "")) or "its bytes lie in the shard itself"
+    text = (text + ("; later blocks were not checked" if answer.more else "")) or "stored inline in the shard"
     found = Counter(reason for one in blocks for reason in block.reasons(snapshot, one))
     return Explanation(
         id=name,
@@ -77,9 +77,13 @@ async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted
     if found:
         return block.explain(snapshot, found[0])
     if not silent:
-        raise NotFound("why.not_found", f"no shard has block {wanted}", hint="it was deleted, or never stored")
+        raise NotFound(
+            "why.not_found",
+            f"block {wanted} not found in any shard",
+            hint="check the id; the block was deleted or never stored",
+        )
     waiting = tuple(reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.reasons_of(snapshot, shard))
-    status = f"not found, but {counted(len(silent), 'shard')} did not answer"
+    status = f"not found, but {counted(len(silent), 'shard')} did not respond"
     return Explanation(id=wanted, what="block", standing=status, reasons=waiting)
 
 

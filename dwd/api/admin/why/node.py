@@ -25,7 +25,7 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
     ]
     reasons += _of_operators(node)
     if node.standing == "drained":
-        after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
+        after = f"dwctl node undrain {node.name}, or to remove it: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
     status = ", ".join(words)
     about = (subjects.node(node.name),)
@@ -35,16 +35,14 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
 def _of_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     if node.state == "up":
         return
-    last_contact = (
-        "" if node.silent_seconds is None else f"; it was heard last {format_duration(node.silent_seconds)} ago"
-    )
-    look = f"see whether dwd runs there, and whether {node.address} reaches it"
-    gone = f"if it is gone for good: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
+    last_contact = "" if node.silent_seconds is None else f"; last seen {format_duration(node.silent_seconds)} ago"
+    look = f"check that dwd is running on the node and is reachable at {node.address}"
+    gone = f"if it is permanently lost: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
     is_expected = node.failed_over or node.maintenance_until_unix_ms
     yield Reason(
         about=f"node {node.name}",
-        waits_for=f"its daemon, which does not answer at {node.address}{last_contact}",
-        next=f"start it again once the work on it is done; {gone}" if is_expected else f"{look}; {gone}",
+        waits_for=f"its daemon, which is not responding at {node.address}{last_contact}",
+        next=f"start it again when maintenance is complete; {gone}" if is_expected else f"{look}; {gone}",
     )
     if node.autopilot:
         what = f"its turn to remove {node.name}: {node.autopilot}"
@@ -57,12 +55,12 @@ def _of_operators(node: NodeSnapshot) -> Iterator[Reason]:
         what = f"the end of its maintenance at {format_time(node.maintenance_until_unix_ms)}"
         what += f" ({node.maintenance_reason})" if node.maintenance_reason else ""
         after = f"to end it now: dwctl node maintenance off {node.name}"
-        yield Reason(about=about, waits_for=f"{what}; until then nothing is rebuilt for it", next=after)
+        yield Reason(about=about, waits_for=f"{what}; until then its data is not rebuilt", next=after)
     if node.failed_over:
-        what = "an operator to take it back; until then it leads nothing and serves no clients"
+        what = "an operator to fail it back; until then it leads no groups and serves no clients"
         yield Reason(about=about, waits_for=what, next=f"dwctl failover node {node.name} --return")
     for name in node.unapplied:
-        what = f"{node.name} to put it into effect: {node.unapplied_why}"
+        what = f"{node.name} to apply it: {node.unapplied_why}"
         yield Reason(about=f"setting {name}", waits_for=what, next=f"dwctl settings explain {name}")
 
 
@@ -70,18 +68,18 @@ def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
     if node.full:
         yield Reason(
             about=f"node {node.name}",
-            waits_for=f"space on its data disk, full for {format_duration(node.full_seconds)} ({node.full})",
-            next="make room on the file system of its data_dir; until then it applies nothing and refuses callers",
+            waits_for=f"free space on its data disk, full for {format_duration(node.full_seconds)} ({node.full})",
+            next="free space on the file system of its data_dir; until then it applies no changes and rejects requests",
         )
     if node.clock_off:
         way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
         yield Reason(
             about=f"node {node.name}",
-            waits_for=f"its clock, {abs(node.clock_offset_seconds):.1f} s {way} that of the others",
-            next="set its clock, by NTP say; until then it leads no group",
+            waits_for=f"its clock, which is {abs(node.clock_offset_seconds):.1f} s {way} the other nodes",
+            next="synchronize its clock, for example with NTP; until then it cannot lead any group",
         )
     if node.disk_slow:
-        yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it gives away what it leads")
+        yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it transfers leadership away")
 
 
 def _of_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
@@ -90,10 +88,10 @@ def _of_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason
             if member == node.name and state == "quarantined":
                 yield Reason(
                     about=f"its replica of {group.name}",
-                    waits_for=f"the leader's state: it is quarantined ({group.quarantined})",
+                    waits_for=f"a snapshot from the leader: it is quarantined ({group.quarantined})",
                 )
             if member == node.name and state in {"missing", "failed"}:
-                yield Reason(about=f"its replica of {group.name}, {state},", waits_for="a new one, made by the leader")
+                yield Reason(about=f"its replica of {group.name}, {state},", waits_for="the leader to re-create it")
 
 
 def _of_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
@@ -102,9 +100,9 @@ def _of_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reaso
         for found in own:
             yield from device.reasons(snapshot, found)
     if all(found.state in GONE for found in own):
-        why = f"its only ones are {', '.join(sorted({found.state for found in own}))}" if own else "it has none"
+        why = f"all its devices are {', '.join(sorted({found.state for found in own}))}" if own else "it has none"
         yield Reason(
             about=f"node {node.name}",
-            waits_for=f"a device: {why}, so it stores nothing",
-            next="name a new directory under [[device]] in its settings and start it anew",
+            waits_for=f"a device: {why}, so it stores no data",
+            next="add a new directory under [[device]] in its configuration file and restart it",
         )

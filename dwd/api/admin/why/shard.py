@@ -44,18 +44,18 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
 
 def unsplit(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
     """Says what a shard past its limit waits for. `last` is the latest decision about it."""
-    about, number = f"shard {shard.group}, which is past its limit,", shard.group
+    about, number = f"shard {shard.group}, which is over its limit,", shard.group
     if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
         return Reason(about=about, waits_for=f"less load: {describe(median)}", next=f"dwctl shard hot {number}")
     if rules.criteria is None:
         what = f"an operator, because the mode is {rules.mode}"
         return Reason(about=about, waits_for=what, next=f"dwctl shard split {number}")
     if rules.paused:
-        return Reason(about=about, waits_for="an operator, who paused the mode", next="dwctl shard mode resume")
+        return Reason(about=about, waits_for="an operator to resume the sharding mode", next="dwctl shard mode resume")
     if last is not None and last.held and last.action == Action.SPLIT:
-        what = "; ".join((f"a split that was held back ({last.held})", *last.considered[-1:]))
+        what = "; ".join((f"a split that was postponed ({last.held})", *last.considered[-1:]))
         return Reason(about=about, waits_for=what, next=f"dwctl shard history {number}")
-    what = f"the {rules.mode} mode, which splits it after {rules.criteria.hot_windows} windows past the limit"
+    what = f"the {rules.mode} mode to split it after {rules.criteria.hot_windows} windows over the limit"
     return Reason(about=about, waits_for=what)
 
 

@@ -39,7 +39,7 @@ async def _bucket(view: View) -> Values:
     name, prefix = view.arguments["bucket"], view.arguments["prefix"]
     found = await view.look("Admin/ListBuckets", after=_just_before(name), limit=1, without_usage=True)
     if not found.buckets or found.buckets[0].name != name:
-        raise NotFound("objects.no_such_bucket", f"there is no bucket {name[:63]!r}", hint="see `dwctl bucket list`")
+        raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
     return {"bucket": found.buckets[0], "folder": _folder(prefix)}
 
 
@@ -73,7 +73,11 @@ async def _upload(transfer: Transfer) -> Reply:
     place = {"bucket": given["bucket"], "key": given["key"]}
     # The shard judges this again when it stores. Asking first saves sending a large file in vain.
     if not given["replace"] and await if_there(view.call("Admin/StatObject", **place)):
-        raise Conflict("objects.precondition_failed", "an object has this key", hint="allow replacing it")
+        raise Conflict(
+            "objects.precondition_failed",
+            "an object with this key already exists",
+            hint="select the option to replace existing objects",
+        )
 
     async def requests() -> AsyncIterator[Fields]:
         size = parse_number(transfer.headers.get("content-length", ""))

@@ -56,7 +56,7 @@ def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
 
 async def _resolve(view: View, form: Arguments) -> Done:
     done = await view.call("Conflicts/ResolveConflict", **_named(view), seen=form["seen"], keep=form["keep"])
-    also = f" The loser is now {done.new_key}." if done.new_key else ""
+    also = f" The conflicting version is now {done.new_key}." if done.new_key else ""
     return Done(message=f"Resolved: kept {done.kept}.{also}", go_to=url("conflicts", bucket=view.arguments["bucket"]))
 
 

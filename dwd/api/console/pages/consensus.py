@@ -42,7 +42,9 @@ async def _members(view: View) -> Values:
     number = view.arguments.number("group")
     raft = await view.look("Consensus/RaftStatus", groups=[number])
     if not raft.groups:
-        raise NotFound("raft.no_group", f"no node that answers has group {number}", hint="see `dwctl raft status`")
+        raise NotFound(
+            "raft.no_group", f"group {number} not found on any reachable node", hint="see `dwctl raft status`"
+        )
     group, names = raft.groups[0], _names(raft)
     members = sorted(group.members, key=lambda one: (one.role == "learner", natural(names.get(one.node, one.node))))
     return {"group": group, "names": names, "shown": paginate(view, members)}

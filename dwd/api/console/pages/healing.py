@@ -32,8 +32,8 @@ async def _repairs(view: View) -> Values:
 
 async def _retry(view: View, form: Arguments) -> Done:
     done = await view.call("Healing/RetryRepairs", block=form["block"])
-    silent = f" No answer came from {', '.join(done.unreachable)}." if done.unreachable else ""
-    return Done(message=f"Trying {counted(done.retried, 'repair')} again.{silent}")
+    silent = f" No response from {', '.join(done.unreachable)}." if done.unreachable else ""
+    return Done(message=f"Retrying {counted(done.retried, 'repair')}.{silent}")
 
 
 PAGES = (

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, SafetyRefused
 PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at")
 """The arguments of the jobs that other pages offer."""
 EVENTS = 10
-_OUTCOMES = {"pause": "is paused", "resume": "goes on", "cancel": "is being cancelled"}
+_OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}
 
 
 async def _jobs(view: View) -> Values:
@@ -59,9 +59,9 @@ async def _plan(view: View) -> Values:
 async def _start(view: View, form: Arguments) -> Done:
     """Starts the plan that was shown, and no other."""
     if not form["plan"]:
-        raise InvalidArgument("console.no_plan", "no plan was agreed to", hint="load the page again")
+        raise InvalidArgument("console.no_plan", "no plan was confirmed", hint="reload the page")
     started = await view.call("Jobs/StartJob", **_order(view), plan_hash=form["plan"])
-    message = f"Job {started.job} does this already." if started.existed else f"Job {started.job} has started."
+    message = f"Job {started.job} is already doing this." if started.existed else f"Job {started.job} has started."
     return Done(message=message, go_to=url("jobs", started.job))
 
 
@@ -77,7 +77,7 @@ PAGES = (
     ),
     Page(
         path="/ui/jobs/plan",
-        title="Plan of {kind}",
+        title="Plan for {kind}",
         template="plan.html",
         query=("kind", *PLANNED),
         load=_plan,

@@ -16,7 +16,9 @@ from dwd.base.units import format_time
 def _place(view: View) -> dict[str, str]:
     """The key comes from the address, because forms change the line ends in their fields."""
     if not view.arguments["key"]:
-        raise InvalidArgument("console.no_key", "the address names no object", hint="choose one in its bucket")
+        raise InvalidArgument(
+            "console.no_key", "the URL does not specify an object", hint="select an object in its bucket"
+        )
     return {"bucket": view.arguments["bucket"], "key": view.arguments["key"]}
 
 
@@ -44,7 +46,7 @@ async def _versions(view: View) -> Values:
 
 async def _restore(view: View, form: Arguments) -> Done:
     await view.call("Browsing/RestoreObjectVersion", **_place(view), version=form["version"], seen_etag=form["seen"])
-    return Done(message=f"A copy of version {form['version']} is the latest now.")
+    return Done(message=f"Restored version {form['version']} as the latest version.")
 
 
 async def _download(transfer: Transfer) -> Reply:
@@ -57,8 +59,8 @@ async def _share(transfer: Transfer) -> Reply:
     view, given = transfer.view, transfer.view.arguments
     spec = {"seconds": given.number("seconds"), "endpoint": given["endpoint"]}
     link = await view.call("Browsing/ShareObject", **_place(view), **spec)
-    note = f"It lasts until {format_time(link.expires_unix_ms)}, or until the key {link.access_key} is disabled."
-    note += f" `dwctl object unshare {link.link_id}` ends it sooner."
+    note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until key {link.access_key} is disabled."
+    note += f" Run `dwctl object unshare {link.link_id}` to revoke it."
     return Reply(
         headers={"Content-Type": "application/json"}, body=json.dumps({"url": link.url, "note": note}).encode()
     )

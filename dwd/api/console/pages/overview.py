@@ -138,7 +138,7 @@ async def _events(view: View) -> Values:
 
 async def acknowledge(view: View, form: Arguments) -> Done:
     await view.call("Alerts/AcknowledgeAlerts", ids=[form["id"]], comment=form["comment"])
-    return Done(message=f"Alert {form['id']} is acknowledged. It escalates no further.")
+    return Done(message=f"Alert {form['id']} is acknowledged and will not escalate further.")
 
 
 PAGES = (

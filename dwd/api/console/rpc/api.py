@@ -107,4 +107,4 @@ def _request(method: str, fields: Fields) -> Any:
     try:
         return message_factory.GetMessageClass(method_descriptor(method).input_type)(**fields)
     except ValueError:  # a number out of range, or text that is not UTF-8; the error would quote it
-        raise InvalidArgument("console.value", f"{method} takes no such value", hint="check the address") from None
+        raise InvalidArgument("console.value", f"invalid value for {method}", hint="check the URL") from None

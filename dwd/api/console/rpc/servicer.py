@@ -23,8 +23,8 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
 
     async def CreateLink(self, request: pb.CreateLinkRequest, context: Context) -> pb.SignInLink:
         if self._console is None:
-            hint = "set [console] enabled in its settings file, and restart it"
-            raise Conflict("console.disabled", "the console is switched off on this node", hint=hint)
+            hint = "set [console] enabled in the node's configuration file and restart the node"
+            raise Conflict("console.disabled", "the console is disabled on this node", hint=hint)
         (links, origin), peer = self._console, peer_of(context)
         role = self._context.role_of(peer)
         # The code stands in the fragment, which browsers send to nobody: no proxy logs it, and no preview uses it up.

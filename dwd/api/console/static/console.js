@@ -25,7 +25,7 @@
   document.addEventListener("htmx:afterRequest", ({ detail: { xhr, elt } }) => {
     if (xhr.status === 204) return;
     if (xhr.getResponseHeader("Content-Type") !== "application/json") {
-      return toast("This node did not answer. Check whether it took effect before you try again.", true);
+      return toast("This node did not respond. Check whether the action took effect before you retry.", true);
     }
     const answer = JSON.parse(xhr.responseText);
     if (!answer.go_to) toast(answer.message, xhr.status >= 400);
@@ -47,7 +47,7 @@
   document.addEventListener("click", async ({ target }) => {
     const text = target.closest("[data-copy]")?.dataset.copy;
     if (text === undefined) return;
-    await navigator.clipboard.writeText(text).then(() => toast("Copied."), () => toast("The browser refused to copy.", true));
+    await navigator.clipboard.writeText(text).then(() => toast("Copied."), () => toast("The browser blocked clipboard access.", true));
   });
 
   function showTimes() {

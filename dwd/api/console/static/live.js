@@ -71,7 +71,7 @@
       this.close();
       if (this.#over) return;
       const since = this.#heard.toISOString().slice(11, 19);
-      show("lost", `No connection to this node. What you see is from ${since} UTC. Trying again…`);
+      show("lost", `No connection to this node. Showing data from ${since} UTC. Reconnecting…`);
       this.#timer = setTimeout(() => this.#open(), RETRY_MS[Math.min(this.#failures++, RETRY_MS.length - 1)]);
       // An EventSource does not tell why it failed. A node that was restarted has forgotten the session.
       const answer = await fetch(this.#url, { method: "HEAD", signal: AbortSignal.timeout(SILENCE_MS) }).catch(() => {});

@@ -12,6 +12,6 @@ document.getElementById("share")?.addEventListener("submit", async (event) => {
     shared.querySelector("p").textContent = note;
     shared.hidden = false;
   } catch {
-    dwd.toast("This node did not answer.", true);
+    dwd.toast("This node did not respond.", true);
   }
 });

@@ -43,8 +43,8 @@
       bar.value = 1;
       end("good", "stored");
     };
-    request.onerror = () => end("bad", "It broke off, or is a folder. Look whether it was stored.");
-    request.onabort = () => end("plain", bar.value < 1 ? "cancelled" : "Cancelled late. Look whether it was stored.");
+    request.onerror = () => end("bad", "Interrupted, or this is a folder. Check whether it was stored.");
+    request.onabort = () => end("plain", bar.value < 1 ? "cancelled" : "Cancelled after sending. Check whether it was stored.");
     request.onloadend = () => {
       running -= 1;
       next();
@@ -60,7 +60,7 @@
 
   function refusal(request) {
     const isOurs = request.getResponseHeader("Content-Type") === "application/json";
-    return isOurs ? JSON.parse(request.responseText).message.replaceAll("`", "") : `It was refused with ${request.status}.`;
+    return isOurs ? JSON.parse(request.responseText).message.replaceAll("`", "") : `Upload failed with status ${request.status}.`;
   }
 
   function next() {

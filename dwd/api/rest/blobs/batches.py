@@ -40,31 +40,31 @@ DELETES_AT_ONCE = 32
 
 
 class Keys(RequestBody):
-    """The blobs that a batch is about."""
+    """The keys of the blobs in a batch."""
 
     keys: Annotated[list[str], Field(min_length=1, max_length=KEYS_MAX, examples=[["2026/cat.jpg", "2026/dog.jpg"]])]
 
 
 class Failure(Document):
-    """What could not be done, and why."""
+    """A key for which the operation failed, and the reason."""
 
     key: str
     problem: Problem
 
 
 class WholeBlob(Document):
-    """A line of the answer: a blob with its bytes."""
+    """One line of the response: a blob and its content."""
 
     key: str
     blob: Blob
     content_type: str
     metadata: dict[str, str]
     content: str
-    """Its bytes in base64."""
+    """The content, base64-encoded."""
 
 
 class Deleted(Document):
-    """Keys of which there is no blob now, and those that could not be deleted."""
+    """The keys that were deleted or did not exist, and the keys that could not be deleted."""
 
     deleted: list[str]
     failed: list[Failure]
@@ -90,12 +90,14 @@ GET = Operation(
     method="POST",
     path=Template(f"{LIST_PATH}:get"),
     tag=BLOBS,
-    summary="Read many small blobs",
-    description=f"Each has at most {BLOB_BYTES_MAX // KIB} KiB. The answer is a stream of JSON documents, one a line,"
-    " in the order of the keys: a `WholeBlob`, or a `Failure` for what could not be read.",
+    summary="Get multiple small blobs",
+    description=(
+        f"Each blob can be at most {BLOB_BYTES_MAX // KIB} KiB. The response is a stream of JSON documents, one "
+        "per line, in the order of the keys: a `WholeBlob`, or a `Failure` if the blob could not be read."
+    ),
     parameters=(BUCKET,),
     body=json_content(Keys, {"keys": ["2026/cat.jpg", "2026/dog.jpg"]}),
-    answers={200: Answer("A line for each key.", Content(media_type=JSON_LINES, schema=TEXT))},
+    answers={200: Answer("One line per key.", Content(media_type=JSON_LINES, schema=TEXT))},
     roles=roles_for(Need.READ),
     schemas=schemas_of(Keys, WholeBlob, Failure),
 )
@@ -118,12 +120,13 @@ DELETE = Operation(
     method="POST",
     path=Template(f"{LIST_PATH}:delete"),
     tag=BLOBS,
-    summary="Delete many blobs",
+    summary="Delete multiple blobs",
     parameters=(BUCKET, IDEMPOTENCY_KEY),
     body=json_content(Keys, {"keys": ["2026/cat.jpg", "2026/dog.jpg"]}),
     answers={
         200: Answer(
-            "What became of each.", json_content(Deleted, {"deleted": ["2026/cat.jpg", "2026/dog.jpg"], "failed": []})
+            "The result for each key.",
+            json_content(Deleted, {"deleted": ["2026/cat.jpg", "2026/dog.jpg"], "failed": []}),
         )
     },
     roles=roles_for(Need.WRITE),
@@ -185,8 +188,8 @@ async def _read(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failur
         if reader.info.size > BLOB_BYTES_MAX:
             raise InvalidArgument(
                 "rest.too_large_for_batch",
-                f"the blob has {reader.info.size} bytes, a batch carries such of {BLOB_BYTES_MAX}",
-                hint="read it by itself, as a stream",
+                f"the blob is {reader.info.size} bytes; the limit per blob in a batch is {BLOB_BYTES_MAX}",
+                hint="get it in a separate request",
             )
         content = b"".join([bytes(chunk) async for chunk in reader.chunks()])
     except DwError as error:

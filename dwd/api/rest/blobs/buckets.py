@@ -32,15 +32,15 @@ class BlobBucket(Document):
 
 class BucketQuery(Query):
     after: Annotated[str, Field(max_length=255, examples=["photos"])] = ""
-    """Only buckets whose names come behind this one: the `next` of the page before."""
+    """Return only buckets whose names sort after this one. Use `next` from the previous page."""
     limit: Annotated[int, Field(ge=1, le=LIST_PAGE_MAX), DIGITS] = LIST_PAGE_MAX
-    """How many at most."""
+    """Maximum number of buckets to return."""
 
 
 class BucketPage(Document):
     buckets: list[BlobBucket]
     next: str | None
-    """The `after` of the next page; null: this is the last."""
+    """The `after` value for the next page, or null on the last page."""
 
 
 LIST = Operation(
@@ -48,9 +48,13 @@ LIST = Operation(
     method="GET",
     path=Template("/api/v1/blobs"),
     tag=BLOBS,
-    summary="List the buckets that the caller may use",
+    summary="List the buckets that the caller can access",
     parameters=query_parameters(BucketQuery),
-    answers={200: Answer("A page, by name.", json_content(BucketPage, {"buckets": [EXAMPLE], "next": None}))},
+    answers={
+        200: Answer(
+            "A page of buckets, sorted by name.", json_content(BucketPage, {"buckets": [EXAMPLE], "next": None})
+        )
+    },
     roles=roles_for(Need.LOOK),
     schemas=schemas_of(BucketPage),
 )
@@ -59,13 +63,15 @@ CREATE = Operation(
     method="PUT",
     path=Template(LIST_PATH),
     tag=BLOBS,
-    summary="Make a bucket",
-    description="It belongs to the user as whom the token acts, and stores as the cluster does by default. Operators,"
-    " who act as no user, say more with `POST /api/v1/buckets`.",
+    summary="Create a bucket",
+    description=(
+        "The bucket is owned by the token's user and uses the cluster's default storage settings. Operator tokens "
+        "have no user; they use `POST /api/v1/buckets`, which has more options."
+    ),
     parameters=(BUCKET,),
     answers={
-        200: Answer("It was there already.", json_content(BlobBucket, EXAMPLE)),
-        201: Answer("It is new.", json_content(BlobBucket, EXAMPLE)),
+        200: Answer("The bucket already existed.", json_content(BlobBucket, EXAMPLE)),
+        201: Answer("The bucket was created.", json_content(BlobBucket, EXAMPLE)),
     },
     roles=("writer",),
     schemas=schemas_of(BlobBucket),
@@ -77,7 +83,7 @@ DELETE = Operation(
     tag=BLOBS,
     summary="Delete an empty bucket",
     parameters=(BUCKET,),
-    answers={204: Answer("It is gone.")},
+    answers={204: Answer("The bucket was deleted.")},
     roles=roles_for(Need.WRITE),
 )
 

@@ -17,11 +17,16 @@ OPERATION = Operation(
     path=Template(BLOB_PATH),
     tag=BLOBS,
     summary="Delete a blob",
-    description="Where the bucket keeps versions the blob is hidden by a delete marker, and its versions stay. With "
-    "`version` that version goes for good; it takes neither If-Match nor Idempotency-Key.",
+    description=(
+        "In a versioned bucket, this adds a delete marker and keeps the blob's versions. With `version`, it "
+        "permanently deletes that version, and If-Match and Idempotency-Key are not supported."
+    ),
     parameters=(BUCKET, KEY, VERSION, IF_MATCH, IDEMPOTENCY_KEY),
     answers={
-        204: Answer("There is no such blob now.", headers={"X-Version": "What was deleted, or the delete marker."})
+        204: Answer(
+            "The blob was deleted or did not exist.",
+            headers={"X-Version": "The deleted version, or the delete marker."},
+        )
     },
     roles=roles_for(Need.WRITE),
 )
@@ -44,8 +49,8 @@ async def handle(exchange: Exchange) -> Reply:
     elif idempotency_key or precondition.if_match or precondition.if_none_match:
         raise InvalidArgument(
             "rest.version_unconditional",
-            "the deletion of one version takes no condition and no Idempotency-Key",
-            hint="leave them out: a version is deleted once, and never comes back under its name",
+            "deleting a specific version does not support conditions or Idempotency-Key",
+            hint="omit them; version ids are never reused, so the request is safe to retry",
         )
     else:
         deletion = await exchange.objects.delete_version(

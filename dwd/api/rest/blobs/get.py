@@ -13,20 +13,22 @@ from dwd.api.s3.object_read import Selection, apply_if_range, content_reply, not
 from dwd.objects.access.token_scopes import Need, roles_for
 
 HEADERS = {
-    "ETag": "Changes whenever the bytes do.",
-    "Last-Modified": "When it was stored.",
-    "X-Meta-NAME": "User metadata, a header each.",
-    "X-Version": "The version's name, where the bucket keeps them.",
+    "ETag": "Changes whenever the content changes.",
+    "Last-Modified": "When the blob was stored.",
+    "X-Meta-NAME": "User metadata, one header per entry.",
+    "X-Version": "The version id, in a versioned bucket.",
 }
 UNLESS_MATCH = Parameter(
-    name="If-None-Match", place=Location.HEADER, description="304 without a body if the blob still has this ETag."
+    name="If-None-Match",
+    place=Location.HEADER,
+    description="Return 304 without a body if the blob still has this ETag.",
 )
 OPERATION = Operation(
     name="get_blob",
     method="GET",
     path=Template(BLOB_PATH),
     tag=BLOBS,
-    summary="Read a blob",
+    summary="Get a blob",
     parameters=(
         BUCKET,
         KEY,
@@ -34,11 +36,13 @@ OPERATION = Operation(
         Parameter(
             name="Range",
             place=Location.HEADER,
-            description="One range of bytes. Anything else is ignored, as HTTP has it.",
+            description="A single byte range. Other values are ignored, as HTTP allows.",
             example="bytes=0-1023",
         ),
         Parameter(
-            name="If-Range", place=Location.HEADER, description="The range only if this ETag or date still holds."
+            name="If-Range",
+            place=Location.HEADER,
+            description="Return the range only if this ETag or date still matches.",
         ),
         IF_MATCH,
         UNLESS_MATCH,
@@ -46,11 +50,11 @@ OPERATION = Operation(
     answers={
         200: Answer("The whole blob.", Content(media_type=OCTETS, schema=BYTES), HEADERS),
         206: Answer(
-            "The range that was asked for.",
+            "The requested range.",
             Content(media_type=OCTETS, schema=BYTES),
-            {**HEADERS, "Content-Range": "Which bytes, and of how many."},
+            {**HEADERS, "Content-Range": "The byte range and the total size."},
         ),
-        304: Answer("The blob is as the caller knows it."),
+        304: Answer("The blob has not been modified."),
     },
     roles=roles_for(Need.READ),
 )
@@ -59,11 +63,11 @@ HEAD = Operation(
     method="HEAD",
     path=Template(BLOB_PATH),
     tag=BLOBS,
-    summary="Look at a blob without its bytes",
+    summary="Get a blob's metadata",
     parameters=(BUCKET, KEY, VERSION, IF_MATCH, UNLESS_MATCH),
     answers={
-        200: Answer("The blob is there.", headers={**HEADERS, "Content-Length": "Its size in bytes."}),
-        304: Answer("The blob is as the caller knows it."),
+        200: Answer("The blob exists.", headers={**HEADERS, "Content-Length": "The blob's size in bytes."}),
+        304: Answer("The blob has not been modified."),
     },
     roles=roles_for(Need.LOOK),
 )

@@ -23,17 +23,17 @@ _KEPT = frozenset(
 
 
 class Blob(Document):
-    """A blob without its bytes."""
+    """A blob's metadata."""
 
     key: str
     size: int
-    """In bytes."""
+    """Size in bytes."""
     etag: str
-    """Changes whenever the bytes do. In headers it stands in quotes."""
+    """Changes whenever the content changes. It is quoted in headers."""
     modified: str
     """RFC 3339, UTC."""
     version: str = ""
-    """Names this version; empty in a bucket that keeps none."""
+    """The version id; empty in an unversioned bucket."""
 
 
 EXAMPLE: Mapping[str, object] = {
@@ -44,39 +44,45 @@ EXAMPLE: Mapping[str, object] = {
     "version": "",
 }
 BUCKET = path_parameter(
-    "bucket", "The bucket's name.", "photos", minLength=3, maxLength=63, pattern="^[a-z0-9][a-z0-9.-]*[a-z0-9]$"
+    "bucket", "The bucket name.", "photos", minLength=3, maxLength=63, pattern="^[a-z0-9][a-z0-9.-]*[a-z0-9]$"
 )
 KEY = path_parameter(
     "key",
-    "The blob's key: everything behind the bucket, slashes too. Percent-encode what a URL cannot hold, and `.` and `..`"
-    " where they are whole segments: many clients take those out.",
+    (
+        "The blob's key: the rest of the path after the bucket, including slashes. Percent-encode characters that "
+        "are not allowed in a URL. Also encode `.` and `..` segments, which many clients remove."
+    ),
     "2026/cat.jpg",
     maxLength=1_024,
 )
-VERSION = Parameter(
-    name="version", place=Location.QUERY, description="One version by its name; without it: the latest."
-)
+VERSION = Parameter(name="version", place=Location.QUERY, description="The version id. Defaults to the latest version.")
 IF_MATCH = Parameter(
     name="If-Match",
     place=Location.HEADER,
-    description="Only if the blob has this ETag now; `*`: only if there is one.",
+    description="Proceed only if the blob currently has this ETag. With `*`, only if the blob exists.",
     example='"5d41402abc4b2a76b9719d911017c592"',
 )
 IF_NONE_MATCH = Parameter(
-    name="If-None-Match", place=Location.HEADER, description="`*`: only if there is no such blob yet.", example="*"
+    name="If-None-Match",
+    place=Location.HEADER,
+    description="With `*`, proceed only if the blob does not exist.",
+    example="*",
 )
 IDEMPOTENCY_KEY = Parameter(
     name="Idempotency-Key",
     place=Location.HEADER,
     schema={**TEXT, "minLength": 1, "maxLength": IDEMPOTENCY_CHARACTERS_MAX},
-    description="Names this request. Sent again within a day, to any node of the same region, it takes effect once "
-    "and is answered as at first. Another request for the same blob needs another key.",
+    description=(
+        "A unique id for this request. If the request is repeated within a day, to any node in the same region, "
+        "it takes effect only once and returns the original response. Use a new key for each different request "
+        "for the same blob."
+    ),
     example="8e03978e-40d5-43e8-bc93-6894a57f9324",
 )
 CONTENT_DIGEST = Parameter(
     name="Content-Digest",
     place=Location.HEADER,
-    description="The SHA-256 that the body must have (RFC 9530): `sha-256=:BASE64:`.",
+    description="The expected SHA-256 of the body (RFC 9530): `sha-256=:BASE64:`.",
 )
 
 

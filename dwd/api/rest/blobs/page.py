@@ -21,22 +21,22 @@ from dwd.objects.values import ListRequest
 
 class ListQuery(Query):
     prefix: Annotated[str, Field(max_length=1_024, examples=["2026/"])] = ""
-    """Only keys that begin with this."""
+    """Return only keys that start with this prefix."""
     delimiter: Annotated[str, Field(max_length=1_024, examples=["/"])] = ""
-    """Put keys that go on behind this text together as one prefix, as folders do."""
+    """Group keys that contain this string after the prefix into common prefixes, like folders."""
     limit: Annotated[int, Field(ge=1, le=LIST_PAGE_MAX, examples=[100]), DIGITS] = LIST_PAGE_MAX
-    """How many blobs and prefixes at most."""
+    """Maximum number of blobs and prefixes to return."""
     cursor: Annotated[str, Field(max_length=4_096)] = ""
-    """Where the page before ended: its `next`."""
+    """The `next` value from the previous page."""
 
 
 class BlobPage(Document):
-    """Blobs and prefixes, each in the order of their UTF-8 bytes."""
+    """Blobs and prefixes, each sorted in UTF-8 byte order."""
 
     blobs: list[Blob]
     prefixes: list[str]
     next: str | None
-    """The `cursor` of the next page; null: this is the last."""
+    """The `cursor` for the next page, or null on the last page."""
 
 
 OPERATION = Operation(
@@ -44,10 +44,12 @@ OPERATION = Operation(
     method="GET",
     path=Template(LIST_PATH),
     tag=BLOBS,
-    summary="List the blobs of a bucket",
+    summary="List the blobs in a bucket",
     parameters=(BUCKET, *query_parameters(ListQuery)),
     answers={
-        200: Answer("A page.", json_content(BlobPage, {"blobs": [EXAMPLE], "prefixes": ["2026/summer/"], "next": None}))
+        200: Answer(
+            "A page of blobs.", json_content(BlobPage, {"blobs": [EXAMPLE], "prefixes": ["2026/summer/"], "next": None})
+        )
     },
     roles=roles_for(Need.LOOK),
     schemas=schemas_of(BlobPage),
@@ -81,5 +83,5 @@ def _after(cursor: str) -> str:
         return decode_token(cursor)
     except InvalidArgument:
         raise InvalidArgument(
-            "rest.bad_cursor", "the cursor is not one of this API", hint="give `next` of the page before as it was"
+            "rest.bad_cursor", "the cursor is not valid", hint="pass the `next` value from the previous page unchanged"
         ) from None

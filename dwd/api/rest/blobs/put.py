@@ -24,16 +24,18 @@ from dwd.api.s3.core.conditions import write_precondition
 from dwd.api.s3.exchange import Reply
 from dwd.objects.access.token_scopes import Need, roles_for
 
-_REPLY_HEADERS = {"ETag": "Of what was stored.", "X-Version": "The new version's name, where the bucket keeps them."}
+_REPLY_HEADERS = {"ETag": "The ETag of the stored blob.", "X-Version": "The new version id, in a versioned bucket."}
 OPERATION = Operation(
     name="put_blob",
     method="PUT",
     path=Template(BLOB_PATH),
     tag=BLOBS,
     summary="Store a blob",
-    description="At most 5 GiB in one request. Content-Type, Cache-Control, Content-Disposition, Content-Encoding, "
-    "Content-Language and Expires are kept, and every `X-Meta-NAME` header (2 KiB together); reading the blob gives "
-    "them back.",
+    description=(
+        "A request can upload at most 5 GiB. Content-Type, Cache-Control, Content-Disposition, Content-Encoding, "
+        "Content-Language, Expires and all `X-Meta-NAME` headers (2 KiB in total) are stored, and returned when "
+        "the blob is read."
+    ),
     parameters=(
         BUCKET,
         KEY,
@@ -42,13 +44,16 @@ OPERATION = Operation(
         IDEMPOTENCY_KEY,
         CONTENT_DIGEST,
         Parameter(
-            name="X-Meta-Colour", place=Location.HEADER, description="Metadata under a name of yours.", example="red"
+            name="X-Meta-Colour",
+            place=Location.HEADER,
+            description="User metadata, under a name that you choose.",
+            example="red",
         ),
     ),
     body=Content(media_type=OCTETS, schema=BYTES),
     answers={
-        200: Answer("It replaced a blob.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
-        201: Answer("It is new.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
+        200: Answer("An existing blob was replaced.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
+        201: Answer("The blob was created.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
     },
     roles=roles_for(Need.WRITE),
     schemas=schemas_of(Blob),

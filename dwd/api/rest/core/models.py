@@ -43,22 +43,22 @@ class Problem(Document):
     """Why a request failed (RFC 9457)."""
 
     type: Literal["about:blank"] = "about:blank"
-    """`code` says more."""
+    """Always `about:blank`. See `code` for the type of error."""
     title: str
-    """The status in words."""
+    """The HTTP reason phrase."""
     status: int
     detail: str
-    """What went wrong, for people."""
+    """A human-readable description of the error."""
     code: str
-    """What went wrong, for programs: it does not change."""
+    """A stable, machine-readable error code."""
     next: str
-    """What to do about it."""
+    """The recommended next step."""
     retryable: bool
-    """The same request may succeed later, and does no harm then should this one take effect after all."""
+    """Whether a retry may succeed and is safe even if this request takes effect."""
     request_id: str
-    """Finds the request in the node's log."""
+    """Identifies the request in the node's log."""
     fields: dict[str, str | int | float | bool]
-    """Facts that belong to the code."""
+    """Additional details, which depend on the code."""
 
 
 def _field_docstrings(model: type) -> Iterator[tuple[str, str]]:
@@ -91,7 +91,7 @@ class RequestBody(Document):
 def _digits(value: object) -> object:
     """Numbers are written in digits: a query that says `1_0` or ` 1` means something else."""
     if isinstance(value, str) and not (value.isascii() and value.isdigit()):
-        raise ValueError("should be a whole number, in digits")
+        raise ValueError("must be a whole number written in digits")
     return value
 
 
@@ -159,7 +159,7 @@ def _refused(code: str, what: str, error: ValidationError) -> InvalidArgument:
     first = faults[0]
     return InvalidArgument(
         code,
-        f"{what} is not as declared: {described}",
+        f"{what} is not valid: {described}",
         field=_place(first["loc"]),
         rule=first["type"],
         allowed=first["msg"],

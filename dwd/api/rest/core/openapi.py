@@ -9,22 +9,22 @@ from dwd.api.rest.core.operations import REFERENCE, TEXT, Answer, Content, Opera
 from dwd.api.rest.core.problems import MEDIA_TYPE
 
 PATH = "/api/v1/openapi.json"
-_ABOUT = """Objects for applications, and everything that `dwctl` does for operators.
+_ABOUT = """Object storage for applications, and all `dwctl` operations for operators.
 
-Every request but those of `health` carries a token: `Authorization: Bearer TOKEN`. Operators make them with
-`dwctl token create`. Every answer has an `X-Request-Id`; a failure is a problem document (RFC 9457) whose `code` is
-stable, and whose `next` says what to do."""
+All operations except those in `health` require a token: `Authorization: Bearer TOKEN`. Operators create tokens with
+`dwctl token create`. Every response has an `X-Request-Id` header. Errors are problem documents (RFC 9457) with a
+stable `code` and a recommended action in `next`."""
 _TAGS = {
     "blobs": "Objects and their buckets, for applications without an S3 client.",
-    "health": "Probes and metrics of one node; they need no token.",
+    "health": "Health probes and metrics of one node. They require no token.",
 }
 _EXAMPLE = {
     "type": "about:blank",
     "title": "Not Found",
     "status": 404,
-    "detail": "no object 'cat.jpg' in bucket 'photos'",
+    "detail": "object 'cat.jpg' not found in bucket 'photos'",
     "code": "objects.no_such_key",
-    "next": "check the name; the listing above it shows what there is",
+    "next": "check the name, or list the parent resource to see what exists",
     "retryable": False,
     "request_id": "3f1c0a9d5e000000001c",
     "fields": {"bucket": "photos", "key": "cat.jpg"},
@@ -50,8 +50,8 @@ def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, s
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             "responses": {
                 "Problem": {
-                    "description": "It failed, and why.",
-                    "headers": _headers({"X-Request-Id": "Finds the request in the node's log."}),
+                    "description": "The request failed.",
+                    "headers": _headers({"X-Request-Id": "Identifies the request in the node's log."}),
                     "content": {MEDIA_TYPE: {"schema": {"$ref": REFERENCE + "Problem"}, "example": _EXAMPLE}},
                 }
             },

@@ -92,10 +92,12 @@ class Operation:
             if name not in known:
                 offered = ", ".join(sorted(known)) or "none"
                 raise InvalidArgument(
-                    "rest.bad_query", f"there is no parameter {name[:64]!r} here", hint=f"there are: {offered}"
+                    "rest.bad_query", f"unknown query parameter {name[:64]!r}", hint=f"valid parameters: {offered}"
                 )
             if name in visited and not known[name]:
-                raise InvalidArgument("rest.bad_query", f"the parameter {name} is given twice", hint="give it once")
+                raise InvalidArgument(
+                    "rest.bad_query", f"query parameter {name} is specified twice", hint="specify it only once"
+                )
             visited.add(name)
 
 

@@ -18,7 +18,7 @@ from dwd.base.frozen import frozen
 
 MEDIA_TYPE = "application/problem+json"
 RETRY_AFTER_SECONDS = 1
-ASK = "tell the operators of this cluster the request id"
+ASK = "report the request id to the cluster's operators"
 
 
 @frozen(kw_only=False)
@@ -30,33 +30,38 @@ class _Kind:
     public: str = ""
 
 
-_AGAIN = "send the request again after the seconds in Retry-After"
+_AGAIN = "retry after the number of seconds in Retry-After"
 _BY_KIND: tuple[tuple[type[DwError], _Kind], ...] = (
-    (errors.InvalidArgument, _Kind(400, "change the request as `detail` says: the same again cannot succeed")),
-    (errors.Unauthenticated, _Kind(401, "send a token that is in force: `Authorization: Bearer TOKEN`")),
+    (errors.InvalidArgument, _Kind(400, "fix the problem described in `detail`; do not retry the request unchanged")),
+    (errors.Unauthenticated, _Kind(401, "send a valid token: `Authorization: Bearer TOKEN`")),
     (
         errors.PermissionDenied,
-        _Kind(403, "use a token that may do this; administrators make them: `dwctl token create`"),
+        _Kind(
+            403, "use a token with the required permission; an administrator can create one with `dwctl token create`"
+        ),
     ),
-    (errors.NotFound, _Kind(404, "check the name; the listing above it shows what there is")),
-    (errors.AlreadyExists, _Kind(409, "choose another name, or use what is there")),
-    (errors.Conflict, _Kind(409, "look at how it is now, then decide anew")),
-    (errors.SafetyRefused, _Kind(409, "put right what `detail` names first")),
+    (errors.NotFound, _Kind(404, "check the name, or list the parent resource to see what exists")),
+    (errors.AlreadyExists, _Kind(409, "choose another name, or use the existing resource")),
+    (errors.Conflict, _Kind(409, "check the current state before you retry")),
+    (errors.SafetyRefused, _Kind(409, "fix the problem described in `detail` first")),
     (errors.Busy, _Kind(503, _AGAIN)),
     (errors.NoSpace, _Kind(507, ASK, "the storage is full")),
-    (errors.Unavailable, _Kind(503, _AGAIN, "the cluster cannot do this at the moment; nothing was changed")),
-    (errors.DeadlineExceeded, _Kind(503, _AGAIN, "the cluster did not do this in time; nothing was changed")),
+    (
+        errors.Unavailable,
+        _Kind(503, _AGAIN, "the cluster is temporarily unable to handle the request; nothing was changed"),
+    ),
+    (errors.DeadlineExceeded, _Kind(503, _AGAIN, "the request timed out; nothing was changed")),
     (
         errors.OutcomeUnknown,
         _Kind(
             504,
-            "look whether it took effect, or send it again with the same Idempotency-Key",
-            "the cluster gave no answer in time; the request may still take effect",
+            "check whether the request took effect, or retry with the same Idempotency-Key",
+            "the cluster did not respond in time; the request may still take effect",
         ),
     ),
     (errors.VersionRefused, _Kind(501, "upgrade the nodes that run an older version")),
 )
-_FAILED = _Kind(500, ASK, "the node failed to answer")
+_FAILED = _Kind(500, ASK, "internal error on the node")
 
 _PUBLIC_CODES = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
@@ -104,20 +109,20 @@ _TITLES = {
     507: "Insufficient Storage",
 }
 _SHARED = {
-    "s3.bad_digest": ("rest.digest_mismatch", "the body is not what its digest says"),
-    "s3.content_sha256_mismatch": ("rest.digest_mismatch", "the body is not what its digest says"),
-    "s3.entity_too_large": ("objects.too_large", "one request carries at most 5 GiB"),
-    "s3.incomplete_body": ("rest.incomplete_body", "the body ended before its length, or goes on after it"),
+    "s3.bad_digest": ("rest.digest_mismatch", "the body does not match its digest"),
+    "s3.content_sha256_mismatch": ("rest.digest_mismatch", "the body does not match its digest"),
+    "s3.entity_too_large": ("objects.too_large", "a request can upload at most 5 GiB"),
+    "s3.incomplete_body": ("rest.incomplete_body", "the body is shorter or longer than its declared length"),
     "s3.invalid_argument": ("rest.invalid_header", ""),
-    "s3.invalid_digest": ("rest.invalid_digest", "the digest of the body cannot be read"),
+    "s3.invalid_digest": ("rest.invalid_digest", "the body digest is malformed"),
     "s3.invalid_uri": (
         "rest.bad_target",
-        "the request target cannot be read: it is not UTF-8, or has too many parameters",
+        "the request target is not valid UTF-8 or has too many parameters",
     ),
-    "s3.malformed_xml": ("rest.body_too_large", "the document is too long"),
-    "s3.metadata_too_large": ("objects.metadata_too_large", "the X-Meta headers have too many bytes together"),
+    "s3.malformed_xml": ("rest.body_too_large", "the document is too large"),
+    "s3.metadata_too_large": ("objects.metadata_too_large", "the total size of the X-Meta headers is too large"),
     "s3.not_implemented": ("rest.condition", ""),
-    "s3.request_timeout": ("rest.request_timeout", "the body came too slowly"),
+    "s3.request_timeout": ("rest.request_timeout", "timed out reading the body"),
     "validation.json": ("rest.bad_body", ""),
 }
 """What the parts that both doors share say in words of theirs, in those of this one. Empty: their text will do."""

@@ -92,11 +92,12 @@ class Router(Generic[T]):
         if here:
             allowed = ", ".join(sorted(here.keys() | ({"HEAD"} if "GET" in here else set())))
             raise InvalidArgument(
-                "rest.method_not_allowed", f"{method[:16]} is not offered here", hint=f"use {allowed}", allow=allowed
+                "rest.method_not_allowed",
+                f"method {method[:16]} is not allowed for this path",
+                hint=f"use {allowed}",
+                allow=allowed,
             )
-        raise NotFound(
-            "rest.no_such_path", "there is nothing at this path", hint="/api/v1/openapi.json lists all that there is"
-        )
+        raise NotFound("rest.no_such_path", "path not found", hint="see /api/v1/openapi.json for all paths")
 
 
 def _start(path: str) -> str:

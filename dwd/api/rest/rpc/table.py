@@ -119,7 +119,9 @@ def read_path(message: Message, variables: Mapping[str, str]) -> None:
         given = getattr(message, name)
         if given and str(given) != text:
             raise InvalidArgument(
-                "rest.bad_path", f"path and body differ in {name}", hint="leave out of the body what the path names"
+                "rest.bad_path",
+                f"{name} differs between the path and the body",
+                hint="omit fields from the body that are already in the path",
             )
     _fill(message, dict(variables), "rest.bad_path", "the path")
 
@@ -144,7 +146,10 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
     words = " ".join(_WORDS.findall(method.name)).lower()
     text = comment(method.full_name)
     if method.server_streaming:
-        text += f' A line is `{{"result": {answer.name}}}`, or at last `{{"error": Problem}}` where it broke off.'
+        text += (
+            f' Each line is `{{"result": {answer.name}}}`.'
+            ' If the stream fails, the last line is `{"error": Problem}`.'
+        )
     access = METHODS[PREFIX + _short(method)]
     return Operation(
         name=words.replace(" ", "_"),
@@ -166,7 +171,7 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
         body=body if rule.body and rest else None,
         answers={
             200: Answer(
-                "A line for each change." if method.server_streaming else "Done.",
+                "One line per change." if method.server_streaming else "Done.",
                 streamed if method.server_streaming else document,
             )
         },
@@ -235,4 +240,4 @@ def _fill(message: Message, document: dict[str, Any], code: str, what: str) -> N
     try:
         json_format.ParseDict(document, message)
     except (json_format.Error, ValueError) as error:
-        raise InvalidArgument(code, f"{what} is not as declared: {str(error)[:500]}") from None
+        raise InvalidArgument(code, f"{what} is not valid: {str(error)[:500]}") from None

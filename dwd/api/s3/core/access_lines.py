@@ -162,14 +162,14 @@ def read_target(data: bytes) -> Work[LogTarget | None]:
         return None
     bucket, prefix = text_of(enabled[0], "TargetBucket"), text_of(enabled[0], "TargetPrefix")
     if not bucket or prefix is None:
-        raise malformed("LoggingEnabled has a TargetBucket and a TargetPrefix")
+        raise malformed("LoggingEnabled requires TargetBucket and TargetPrefix")
     if children(enabled[0], "TargetGrants"):
-        raise InvalidArgument("s3.not_implemented", "TargetGrants is not offered", parameter="TargetGrants")
+        raise InvalidArgument("s3.not_implemented", "TargetGrants is not supported", parameter="TargetGrants")
     formats = children(enabled[0], "TargetObjectKeyFormat")
     partitions = children(formats[0], "PartitionedPrefix") if formats else []
     if partitions and text_of(partitions[0], "PartitionDateSource") not in {None, "DeliveryTime"}:
         raise InvalidArgument(
-            "s3.not_implemented", "logs are partitioned by DeliveryTime only", parameter="PartitionDateSource"
+            "s3.not_implemented", "logs can be partitioned only by DeliveryTime", parameter="PartitionDateSource"
         )
     return LogTarget(bucket=bucket, prefix=prefix, partitioned=bool(partitions))
 
@@ -194,4 +194,4 @@ def decode_target(kept: bytes) -> LogTarget | None:
     try:
         return LogTarget(**json.loads(kept)) if kept else None
     except (ValueError, TypeError) as error:
-        raise Corrupt("s3.logging_damaged", "where the bucket's log goes cannot be read") from error
+        raise Corrupt("s3.logging_damaged", "the bucket's logging configuration is corrupt") from error

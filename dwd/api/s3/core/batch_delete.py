@@ -51,12 +51,12 @@ def read_batch(data: bytes) -> Work[Batch]:
     tree = yield from parse_document(data, "Delete")
     objects = children(tree, "Object")
     if not 0 < len(objects) <= KEYS_MAX:
-        raise malformed(f"1 to {KEYS_MAX} Objects are allowed")
+        raise malformed(f"the request must contain 1 to {KEYS_MAX} Object elements")
     items = []
     for one in objects:
         key = text_of(one, "Key")
         if not key:
-            raise malformed("an Object without Key")
+            raise malformed("an Object has no Key")
         given = texts_of(one)
         etag, version = given.get("ETag", "").strip().strip('"'), given.get("VersionId", "")
         modified, size = given.get("LastModifiedTime"), given.get("Size")

@@ -25,11 +25,11 @@ def read_ownership(data: bytes) -> Work[Ownership]:
     tree = yield from parse_document(data, "OwnershipControls")
     rules = children(tree, "Rule")
     if len(rules) != 1:
-        raise malformed("one Rule")
+        raise malformed("exactly one Rule is required")
     try:
         return Ownership((text_of(rules[0], "ObjectOwnership") or "").strip())
     except ValueError:
-        raise malformed("ObjectOwnership is BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter") from None
+        raise malformed("ObjectOwnership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter") from None
 
 
 def ownership_of_headers(headers: Mapping[str, str]) -> Ownership | None:
@@ -54,7 +54,7 @@ def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
     given = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
     if not given.keys() <= BLOCK_NAMES.keys() or None in given.values():
-        raise malformed(f"only {', '.join(BLOCK_NAMES)}, each true or false")
+        raise malformed(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
     return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in given.items()})
 
 

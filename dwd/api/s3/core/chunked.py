@@ -135,7 +135,7 @@ class ChunkedDecoder:
                     self._state = _State.TRAILER
             case _State.AFTER_DATA:
                 if line:
-                    raise _broken("a chunk is longer than it says")
+                    raise _broken("a chunk is longer than its declared size")
                 events.append(ChunkEnd(self._signature))
                 self._state = _State.SIZE
             case _State.TRAILER:
@@ -146,13 +146,13 @@ class ChunkedDecoder:
             case _State.DATA | _State.DONE:
                 self._empty_lines += 1
                 if line or self._empty_lines > _EMPTY_LINES_MAX:
-                    raise _broken("bytes follow the last chunk")
+                    raise _broken("there is data after the last chunk")
 
     def _read_size(self, line: bytes) -> None:
         size, found, extension = line.partition(b";")
         left = parse_hex(size)
         if left is None or left > PUT_BYTES_MAX:
-            raise _broken("a chunk size is not a hex number of bytes")
+            raise _broken("a chunk size is not a hexadecimal number")
         self._left = left
         if left:
             self._credit -= CHUNK_BYTES_MEAN
@@ -160,7 +160,7 @@ class ChunkedDecoder:
             raise InvalidArgument(
                 "s3.invalid_chunk_size",
                 "Only the last chunk is allowed to have a size less than 8192 bytes",
-                hint=f"make chunks of at least {CHUNK_BYTES_MEAN} bytes in the mean, better of 64 KiB or more",
+                hint=f"use an average chunk size of at least {CHUNK_BYTES_MEAN} bytes, preferably 64 KiB or more",
             )
         self._signature = ""
         if self._signed:
@@ -171,7 +171,7 @@ class ChunkedDecoder:
     def _read_trailer(self, line: bytes) -> None:
         name, found, value = line.partition(b":")
         if not self._with_trailers or not found or len(self.trailers) >= TRAILERS_MAX:
-            raise _broken("a trailer is malformed or was not announced")
+            raise _broken("a trailer is malformed or was not declared")
         self.trailers[name.decode("utf-8", "replace").strip().lower()] = value.decode("utf-8", "replace").strip()
 
 

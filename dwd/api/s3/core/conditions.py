@@ -77,7 +77,9 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
     """
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if _IF_MODIFIED in headers or _IF_SIZE in headers:
-        raise InvalidArgument("s3.not_implemented", "Only deletions depend on an object's date or size.")
+        raise InvalidArgument(
+            "s3.not_implemented", "Conditions on an object's date or size are supported only for deletes."
+        )
     if match is None and none_match is None:
         return NO_CONDITION
     if match is not None and none_match is not None:
@@ -100,7 +102,7 @@ def parse_condition(etag: str | None, modified: str | None, size: str | None) ->
     """Parses a condition from the strings that clients send. Raises InvalidArgument s3.invalid_argument."""
     seconds, count = _date(modified), None if size is None else parse_number(size)
     if (modified is not None and seconds is None) or (size is not None and count is None):
-        raise InvalidArgument("s3.invalid_argument", "A condition names a size or a date that is none.")
+        raise InvalidArgument("s3.invalid_argument", "A condition contains an invalid size or date.")
     return Sighting(etag=None if etag is None else etag.strip().strip('"'), size=count, modified_unix_seconds=seconds)
 
 
@@ -110,7 +112,7 @@ def parse_etags(text: str) -> tuple[str, ...]:
         return ()
     tags = tuple(part.strip().removeprefix("W/").strip('"') for part in text.split(","))
     if len(tags) > ETAGS_MAX:
-        raise InvalidArgument("s3.invalid_argument", f"More than {ETAGS_MAX} entity tags.")
+        raise InvalidArgument("s3.invalid_argument", f"At most {ETAGS_MAX} entity tags are allowed.")
     return tags
 
 

@@ -42,14 +42,14 @@ def read_rules(data: bytes) -> Work[tuple[CorsRule, ...]]:
     tree = yield from parse_document(data, "CORSConfiguration")
     rules = [_rule(one) for one in children(tree, "CORSRule")]
     if not 0 < len(rules) <= RULES_MAX:
-        raise malformed(f"1 to {RULES_MAX} CORSRules are wanted")
+        raise malformed(f"1 to {RULES_MAX} CORSRule elements are required")
     return tuple(rules)
 
 
 def _rule(tree: Element) -> CorsRule:
     origins, methods = _texts(tree, "AllowedOrigin"), _texts(tree, "AllowedMethod")
     if not origins or not methods:
-        raise malformed("a CORSRule has AllowedOrigin and AllowedMethod")
+        raise malformed("a CORSRule requires AllowedOrigin and AllowedMethod")
     for method in methods:
         if method not in METHODS:
             raise InvalidArgument(
@@ -63,11 +63,11 @@ def _rule(tree: Element) -> CorsRule:
     exposed = _texts(tree, "ExposeHeader")
     for text in exposed:
         if _HEADER_NAME.fullmatch(text) is None:
-            raise InvalidArgument("s3.invalid_request", f'ExposeHeader "{text[:128]}" is not the name of a header.')
+            raise InvalidArgument("s3.invalid_request", f'ExposeHeader "{text[:128]}" is not a valid header name.')
     age = text_of(tree, "MaxAgeSeconds")
     seconds = None if age is None else parse_number(age)
     if age is not None and (seconds is None or seconds > MAX_AGE_SECONDS_MAX):
-        raise malformed("MaxAgeSeconds is a number of seconds")
+        raise malformed("MaxAgeSeconds must be a number of seconds")
     return CorsRule(
         rule_id=(text_of(tree, "ID") or "")[:255],
         origins=origins,
@@ -108,7 +108,7 @@ def decode_rules(kept: bytes) -> tuple[CorsRule, ...]:
     try:
         return tuple(_kept(one) for one in json.loads(kept or b"[]"))
     except (ValueError, TypeError, AttributeError) as error:
-        raise Corrupt("s3.cors_damaged", "the bucket's CORS rules cannot be read") from error
+        raise Corrupt("s3.cors_damaged", "the bucket's CORS configuration is corrupt") from error
 
 
 def _kept(fields: dict[str, Any]) -> CorsRule:

@@ -58,7 +58,7 @@ def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption
         return Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=customer)
     if algorithm is None:
         if _KMS_KEY in headers:
-            raise _invalid(_KMS_KEY, f"{_KMS_KEY} needs {_SSE}: aws:kms beside it")
+            raise _invalid(_KMS_KEY, f"{_KMS_KEY} requires {_SSE}: aws:kms")
         return None
     return _encryption(algorithm, headers.get(_KMS_KEY, ""))
 
@@ -71,8 +71,10 @@ def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
     if context and (len(context) > CONTEXT_CHARACTERS_MAX or not _is_context(context)):
         raise _invalid(
             _CONTEXT,
-            "An encryption context is a JSON object of strings in base64, "
-            f"of at most {CONTEXT_CHARACTERS_MAX} characters.",
+            (
+                "The encryption context must be a base64-encoded JSON object of strings, at most "
+                f"{CONTEXT_CHARACTERS_MAX} characters long."
+            ),
         )
     return KmsOptions(context=context, bucket_key=None if flag is None else _flag(_BUCKET_KEY, flag))
 
@@ -145,13 +147,13 @@ def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, Encrypt
     tree = yield from parse_document(data, "ServerSideEncryptionConfiguration")
     rules = children(tree, "Rule")
     if len(rules) != 1:
-        raise malformed("one Rule is wanted")
+        raise malformed("exactly one Rule is required")
     defaults = children(rules[0], "ApplyServerSideEncryptionByDefault")
     blocked = {one.text.strip() for types in children(rules[0], "BlockedEncryptionTypes") for one in types.children}
     if len(defaults) > 1 or not (defaults or blocked):
-        raise malformed("one Rule with one ApplyServerSideEncryptionByDefault")
+        raise malformed("exactly one Rule with one ApplyServerSideEncryptionByDefault is required")
     if len(blocked) > 1 or blocked - {"NONE", "SSE-C"}:
-        raise malformed("a blocked EncryptionType is either NONE or SSE-C")
+        raise malformed("a blocked EncryptionType must be NONE or SSE-C")
     encryption, key_id = None, ""
     if defaults:
         key_id = (text_of(defaults[0], "KMSMasterKeyID") or "").strip()
@@ -198,12 +200,14 @@ def _encryption(algorithm: str, key_id: str) -> Encryption:
     if mode is None:
         raise _invalid(
             _SSE,
-            "The encryption method specified is not supported. Supported are AES256, and aws:kms with the id of a "
-            "named key of this cluster",
+            (
+                "The encryption method specified is not supported. Use AES256, or aws:kms with the id of a named "
+                "key in this cluster"
+            ),
         )
     if mode is EncryptionMode.CLUSTER:
         if key_id:
-            raise _invalid(_KMS_KEY, "A key id belongs to aws:kms alone.")
+            raise _invalid(_KMS_KEY, "A key id is valid only with aws:kms.")
         return Encryption(mode=mode)
     if len(key_id) > KEY_NAME_CHARACTERS_MAX:
         raise _invalid(_KMS_KEY, "The key id is too long.")

@@ -47,7 +47,7 @@ def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     found: list[Rule] = []
     for one in tree.children:
         if one.name != "Rule":
-            raise malformed("a LifecycleConfiguration has rules alone")
+            raise malformed("a LifecycleConfiguration can contain only Rule elements")
         found.append(_rule(one, len(found)))
         if not len(found) % RULES_A_PIECE:
             yield
@@ -85,9 +85,9 @@ def _rule(found: Element, position: int) -> Rule:
     names = {one.name for one in found.children}
     status, prefix, filters = text_of(found, "Status"), text_of(found, "Prefix"), children(found, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
-        raise malformed("a Rule holds what is no part of it, or no Status of Enabled or Disabled")
+        raise malformed("a Rule has an unknown element, or its Status is not Enabled or Disabled")
     if len(filters) + (prefix is not None) != 1:
-        raise malformed("a Rule has one Filter, or one Prefix")
+        raise malformed("a Rule requires exactly one Filter or Prefix")
     if not _ACTIONS & names:
         raise InvalidArgument("s3.invalid_request", "At least one action needs to be specified in a rule")
     expiration, noncurrent = _only(found, "Expiration"), _only(found, "NoncurrentVersionExpiration")
@@ -118,12 +118,12 @@ def _filter(found: Element) -> Filter:
     parts = [*found.children, *(one for both in children(found, "And") for one in both.children)]
     held = Element("Filter", children=[one for one in parts if one.name != "And"])
     if not {one.name for one in held.children} <= {"Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"}:
-        raise malformed("a Filter holds what is no part of it")
+        raise malformed("a Filter has an unknown element")
     prefixes = {one.text for one in children(held, "Prefix")}
     # Of two prefixes one has to begin the other, or no key has both.
     longest = max(prefixes, key=len, default=None)
     if longest is not None and not all(longest.startswith(one) for one in prefixes):
-        raise malformed("a Filter has one Prefix")
+        raise malformed("a Filter can have only one Prefix")
     return Filter(
         prefix=longest,
         tags=tuple(
@@ -138,7 +138,7 @@ def _size(found: Element, name: str) -> int | None:
     text = text_of(found, name)
     size = None if text is None else parse_number(text.strip())
     if text is not None and size is None:
-        raise malformed(f"{name} is no number")
+        raise malformed(f"{name} is not a number")
     return size
 
 
@@ -146,7 +146,7 @@ def _expires(found: Element) -> When | None:
     """None where only delete markers are swept."""
     given = {one.name for one in found.children}
     if len(given) != 1 or len(found.children) != 1 or not given <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
-        raise malformed("an Expiration has Days, or a Date, or ExpiredObjectDeleteMarker")
+        raise malformed("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
     return None if "ExpiredObjectDeleteMarker" in given else _when(found, lowest=1)
 
 
@@ -155,7 +155,7 @@ def _sweeps_markers(found: Element) -> bool | None:
     if text is None:
         return None
     if text not in _FLAG:
-        raise malformed("ExpiredObjectDeleteMarker is true or false")
+        raise malformed("ExpiredObjectDeleteMarker must be true or false")
     return _FLAG[text]
 
 
@@ -175,7 +175,7 @@ def _kept(found: Element) -> int:
 def _when(found: Element, *, lowest: int) -> When:
     date = text_of(found, "Date")
     if (date is None) == (text_of(found, "Days") is None):
-        raise malformed("either Days or a Date")
+        raise malformed("either Days or Date is required")
     return When(days=_days(found, "Days", lowest=lowest)) if date is None else When(unix_ms=_date_ms(date))
 
 
@@ -183,7 +183,7 @@ def _days(found: Element, name: str, *, lowest: int) -> int:
     text = (text_of(found, name) or "").strip()
     number = parse_number(text.removeprefix("-"))
     if number is None or number > DAYS_MAX:
-        raise malformed(f"{name} is no number, or too large")
+        raise malformed(f"{name} is not a number or is too large")
     if number < lowest or text.startswith("-"):
         sign = "a positive" if lowest else "a nonnegative"
         raise invalid(name, f"'{name}' for {found.name} action must be {sign} integer")
@@ -193,7 +193,7 @@ def _days(found: Element, name: str, *, lowest: int) -> int:
 def _date_ms(text: str) -> int:
     unix_ms = parse_iso_date(text)
     if unix_ms is None:
-        raise malformed("a Date is written as ISO 8601 has it")
+        raise malformed("Date must be in ISO 8601 format")
     if unix_ms % DAY_MS:
         raise invalid("Date", "'Date' must be at midnight GMT")
     return unix_ms
@@ -202,7 +202,7 @@ def _date_ms(text: str) -> int:
 def _only(found: Element, name: str) -> Element | None:
     of_name = children(found, name)
     if len(of_name) > 1:
-        raise malformed(f"a Rule has one {name}")
+        raise malformed(f"a Rule can have only one {name}")
     return of_name[0] if of_name else None
 
 

@@ -53,7 +53,7 @@ def check_rule(rule: Rule) -> None:
 def check_rules(rules: Sequence[Rule]) -> Work[None]:
     """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
     if not rules:
-        raise malformed("a LifecycleConfiguration has a Rule")
+        raise malformed("a LifecycleConfiguration requires at least one Rule")
     if len(rules) > RULES_MAX:
         raise _request(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
     if len({rule.id for rule in rules}) != len(rules):
@@ -96,7 +96,7 @@ def _check_moves(moves: Sequence[Move], ends: When | None, action: str) -> None:
     """Each to a cheaper class, later than the one before it, and before the end."""
     for move in moves:
         if move.storage_class not in CHEAPER:
-            raise malformed(f"{action} names no class that objects can move to")
+            raise malformed(f"{action} does not specify a valid target storage class")
     if len({move.storage_class for move in moves}) != len(moves):
         raise _request(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
     times = [*(move.when for move in sorted(moves, key=lambda one: CHEAPER.index(one.storage_class)))]
@@ -109,7 +109,7 @@ def _check_moves(moves: Sequence[Move], ends: When | None, action: str) -> None:
             unit = "Date" if earlier.days is None else "Days"
             raise invalid(
                 unit,
-                f"'{unit}' must be greater than '{unit}' of the {action} action that comes before, to a dearer class",
+                f"'{unit}' must be greater than '{unit}' of the {action} action to a more expensive storage class",
             )
 
 

@@ -22,35 +22,35 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
     """Of a NotificationConfiguration; an empty one ends all. Raises InvalidArgument."""
     tree = yield from parse_document(data, "NotificationConfiguration")
     if children(tree, "EventBridgeConfiguration"):
-        raise InvalidArgument("s3.not_implemented", "There is no event bridge here", parameter="EventBridge")
+        raise InvalidArgument("s3.not_implemented", "EventBridge is not supported", parameter="EventBridge")
     rules = [_rule(one, number) for number, one in enumerate(tree.children, start=1)]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
-        raise malformed(f"at most {RULES_MAX} configurations, each with an Id of its own")
+        raise malformed(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
     return tuple(rules)
 
 
 def _rule(tree: Element, number: int) -> Rule:
     if tree.name not in _FORMS:
-        raise malformed(f"{tree.name[:64]} is no configuration of notifications")
+        raise malformed(f"{tree.name[:64]} is not a valid notification configuration")
     target = text_of(tree, _FORMS[tree.name]) or ""
     if _TARGET.fullmatch(target) is None:
         raise InvalidArgument(
             "s3.invalid_argument",
             "Unable to validate the following destination configurations",
             argument_name=target[:128],
-            hint=f"a destination is {WEBHOOK}NAME or {WEBHOOK}NAME/PATH, NAME being a remote of this cluster",
+            hint=f"use {WEBHOOK}NAME or {WEBHOOK}NAME/PATH, where NAME is a remote of this cluster",
         )
     events = tuple(one.text.strip() for one in children(tree, "Event"))
     unknown = next((event for event in events if event not in OFFERED), None)
     if unknown is not None or not events:
         raise InvalidArgument(
-            "s3.invalid_argument", f"The event is not offered: {(unknown or '')[:64]}", argument_name="Event"
+            "s3.invalid_argument", f"The event is not supported: {(unknown or '')[:64]}", argument_name="Event"
         )
     filters = list(_ends(tree))
     ends = dict(filters)
     if len(ends) < len(filters):
         raise InvalidArgument(
-            "s3.invalid_argument", "A filter has at most one prefix and one suffix", argument_name="FilterRule"
+            "s3.invalid_argument", "A filter can have at most one prefix and one suffix", argument_name="FilterRule"
         )
     return Rule(
         rule_id=(text_of(tree, "Id") or f"rule-{number}")[:255],

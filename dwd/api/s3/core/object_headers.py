@@ -25,7 +25,9 @@ SYSTEM_HEADER_BYTES_MAX = 4_096
 _VALUE = declare(
     TextField(
         name="object.header",
-        about="What is stored with an object and sent again: x-amz-meta-*, content-type, cache-control and the like.",
+        about=(
+            "Headers that are stored and returned with an object, such as x-amz-meta-*, content-type and cache-control."
+        ),
         rules=(length(0, SYSTEM_HEADER_BYTES_MAX), UTF8, ONE_LINE),
         refusal=Refusal(code="s3.invalid_argument"),
     )

@@ -33,19 +33,21 @@ def read_rule(data: bytes) -> Work[LockRule]:
         return LockRule()
     defaults = children(rules[0], "DefaultRetention")
     if len(rules) != 1 or len(defaults) != 1:
-        raise malformed("one Rule with one DefaultRetention is wanted")
+        raise malformed("exactly one Rule with one DefaultRetention is required")
     _refuse_event_hold(defaults[0])
     mode = _MODES.get(text_of(defaults[0], "Mode") or "")
     periods = [(unit, text) for unit in _COUNTS_MAX if (text := text_of(defaults[0], unit)) is not None]
     if mode is None or len(periods) != 1:
-        raise malformed("a DefaultRetention has a Mode and either Days or Years")
+        raise malformed("DefaultRetention requires Mode and either Days or Years")
     unit, text = periods[0]
     return LockRule(mode=mode, count=_count(unit, text), unit=unit.lower())
 
 
 def _refuse_event_hold(retention: Element) -> None:
     if any("EventHold" in one.name for one in retention.children):
-        raise InvalidArgument("s3.not_implemented", "Event holds are not offered. Use a legal hold or a retention.")
+        raise InvalidArgument(
+            "s3.not_implemented", "Event holds are not supported. Use a legal hold or a retention period."
+        )
 
 
 def _count(unit: str, text: str) -> int:
@@ -77,7 +79,7 @@ def read_retention(data: bytes) -> Work[Lock]:
         return Lock()
     until_unix_ms = parse_iso_date(until or "")
     if mode not in _MODES or until_unix_ms is None:
-        raise malformed("a Retention has a Mode and a RetainUntilDate")
+        raise malformed("Retention requires Mode and RetainUntilDate")
     return Lock(mode=_MODES[mode], until_unix_ms=until_unix_ms)
 
 

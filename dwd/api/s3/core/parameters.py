@@ -28,32 +28,32 @@ def _number(name: str, about: str, at_least: int, at_most: int, message: str = "
 _COUNTERS = {
     name: _number(name, about, 0, _COUNT_MAX)
     for name, about in {
-        "max-keys": f"How many keys a page of a listing may have; more than {LIST_PAGE_MAX:,} are never sent.",
-        "max-parts": f"How many parts a page may have; more than {LIST_PAGE_MAX:,} are never sent.",
-        "max-uploads": f"How many uploads a page may have; more than {LIST_PAGE_MAX:,} are never sent.",
-        "part-number-marker": "Behind which part a listing of parts goes on.",
+        "max-keys": f"Maximum number of keys per listing page. At most {LIST_PAGE_MAX:,} are returned.",
+        "max-parts": f"Maximum number of parts per page. At most {LIST_PAGE_MAX:,} are returned.",
+        "max-uploads": f"Maximum number of uploads per page. At most {LIST_PAGE_MAX:,} are returned.",
+        "part-number-marker": "The part number after which a listing of parts continues.",
     }.items()
 }
 _PART_NUMBER = _number(
     "partNumber",
-    "The number of a part of an upload.",
+    "The part number in a multipart upload.",
     1,
     PART_NUMBER_MAX,
     f"Part number must be an integer between 1 and {PART_NUMBER_MAX}, inclusive",
 )
-_MAX_BUCKETS = _number("max-buckets", "How many buckets a page may have.", 1, BUCKETS_MAX)
+_MAX_BUCKETS = _number("max-buckets", "Maximum number of buckets per page.", 1, BUCKETS_MAX)
 _OBJECT_SIZE = _number(
     "x-amz-mp-object-size",
-    "How many bytes a client expects its completed upload to have.",
+    "The expected size of the completed upload, in bytes.",
     0,
     OBJECT_BYTES_MAX,
-    "x-amz-mp-object-size must be the number of the object's bytes",
+    "x-amz-mp-object-size must be the object size in bytes",
 )
 _ENCODING_TYPE = declare(
     TextField(
         name="s3.encoding-type",
-        about="How names stand in the document of a listing.",
-        rules=(Rule(name="choice", allowed="url, or nothing", holds=lambda text: text.lower() in {"", "url"}),),
+        about="How keys are encoded in a listing response.",
+        rules=(Rule(name="choice", allowed="url, or empty", holds=lambda text: text.lower() in {"", "url"}),),
         refusal=_refusal("encoding-type", "Invalid Encoding Method specified in Request"),
     )
 )

@@ -64,7 +64,7 @@ def plan_payload(headers: Mapping[str, str], payload: str, *, own_checksum: bool
         raise too_large(length)
     declared = read_digests(headers, own_checksum=own_checksum)
     if declared.trailer and not trailers:
-        raise InvalidArgument("s3.invalid_request", "x-amz-trailer was given, but the payload has no trailers.")
+        raise InvalidArgument("s3.invalid_request", "x-amz-trailer was specified, but the payload has no trailers.")
     return PayloadPlan(framing=framing, length=length, sha256=sha256, declared=declared, trailers=trailers)
 
 

@@ -83,7 +83,7 @@ def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeR
     until = parse_iso_date(expiration) if isinstance(expiration, str) and "T" in expiration else None
     conditions = policy.get("conditions")
     if until is None or not isinstance(conditions, list) or len(conditions) > CONDITIONS_MAX:
-        raise _invalid("an expiration and a list of conditions are wanted")
+        raise _invalid("an expiration and a list of conditions are required")
     if until <= now_ms:
         raise _refused("Policy expired.")
     values = {**form.fields, "bucket": bucket}
@@ -112,7 +112,7 @@ def _decode(encoded: str) -> dict[str, Any]:
     except (binascii.Error, ValueError, RecursionError):
         policy = None
     if not isinstance(policy, dict):
-        raise _invalid("it is not base64 of a JSON object")
+        raise _invalid("it is not a base64-encoded JSON object")
     return policy
 
 
@@ -125,16 +125,16 @@ def _condition(condition: object) -> tuple[str, str, str]:
         operator, name, value = condition
         if operator.lower() in {"eq", "starts-with"} and name.startswith("$"):
             return operator.lower(), name[1:].lower(), value
-    raise _invalid("a condition is {field: value} or [operator, $field, value]")
+    raise _invalid("a condition must be {field: value} or [operator, $field, value]")
 
 
 def _sizes(condition: list[Any]) -> SizeRange:
     if len(condition) != 3:
-        raise _invalid("content-length-range has two numbers")
+        raise _invalid("content-length-range requires two numbers")
     try:
         least, most = int(condition[1]), int(condition[2])
     except (TypeError, ValueError):
-        raise _invalid("content-length-range has two numbers") from None
+        raise _invalid("content-length-range requires two numbers") from None
     if not 0 <= least <= most:
         raise _invalid("content-length-range is empty")
     return SizeRange(least=least, most=most)

@@ -36,7 +36,7 @@ def with_query_headers(head: RequestHead) -> RequestHead:
     for name, value in hoisted.items():
         if head.headers.get(name, value) != value and name not in _MAY_DIFFER:
             raise Unauthenticated(
-                "s3.access_denied", f"The header {name[:128]} differs from the query parameter. Leave the header out."
+                "s3.access_denied", f"The header {name[:128]} differs from the query parameter. Omit the header."
             )
     return replace(head, headers={**hoisted, **head.headers}, sent_headers=head.headers)
 
@@ -48,7 +48,7 @@ def query_headers(head: RequestHead) -> dict[str, str]:
     for spelling, text in sorted(pairs):  # their order is not signed, so it must not matter
         if not _NAME.fullmatch(spelling) or _CONTROL.search(text):
             raise InvalidArgument(
-                "s3.invalid_argument", "An x-amz-* query parameter holds a character that no header may hold."
+                "s3.invalid_argument", "An x-amz-* query parameter contains a character that is not allowed in headers."
             )
         name, value = spelling.lower(), text.strip(" \t")
         found[name] = f"{found[name]},{value}" if name in found else value

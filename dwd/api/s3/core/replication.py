@@ -27,7 +27,7 @@ def read_destinations(data: bytes, bucket: str) -> Work[tuple[Rule, ...]]:
     tree = yield from parse_document(data, "ReplicationConfiguration")
     rules = children(tree, "Rule")
     if not 1 <= len(rules) <= RULES_MAX:
-        raise malformed(f"1 to {RULES_MAX} of Rule are wanted")
+        raise malformed(f"1 to {RULES_MAX} Rule elements are required")
     return tuple(_rule(rule, bucket) for rule in rules)
 
 
@@ -52,14 +52,14 @@ def _filter_elements(rule: Rule) -> str:
 def _rule(rule: Element, bucket: str) -> Rule:
     status, priority = text_of(rule, "Status"), text_of(rule, "Priority") or "0"
     if status not in {"Enabled", "Disabled"} or not _PRIORITY.fullmatch(priority):
-        raise malformed("the Status of a Rule is Enabled or Disabled, and its Priority a number")
+        raise malformed("a Rule's Status must be Enabled or Disabled, and its Priority must be a number")
     _require_offered(rule)
     outer = [*children(rule, "Prefix"), *(one for within in children(rule, "Filter") for one in within.children)]
     parts = [part for one in outer for part in (one.children if one.name == "And" else [one])]
     prefixes = [one.text for one in parts if one.name == "Prefix"]
     tags = {text_of(one, "Key") or "": text_of(one, "Value") or "" for one in parts if one.name == "Tag"}
     if len(prefixes) > 1 or len(prefixes) + len(tags) != len(parts) or "" in tags or len(tags) > TAGS_MAX:
-        raise malformed(f"a Filter has at most one Prefix, and up to {TAGS_MAX} of Tag, each with a Key of its own")
+        raise malformed(f"a Filter can have at most one Prefix and {TAGS_MAX} Tag elements, each with a unique Key")
     return Rule(
         region=_destination(rule, bucket),
         prefix="".join(prefixes),
@@ -73,21 +73,21 @@ def _rule(rule: Element, bucket: str) -> Rule:
 def _require_offered(rule: Element) -> None:
     for one in rule.children:
         if one.name not in _OF_RULES:
-            raise _not_offered(one.name[:64], "leave it out")
+            raise _not_offered(one.name[:64], "omit it")
         if one.name in _ALWAYS_ON and text_of(one, "Status") != "Enabled":
-            raise _not_offered(f"Disabling {one.name}", "regions agree on what they share, so set it to Enabled")
+            raise _not_offered(f"Disabling {one.name}", "regions keep shared data identical, so set it to Enabled")
 
 
 def _destination(rule: Element, bucket: str) -> str:
     found = children(rule, "Destination")
     named = _DESTINATION.fullmatch(text_of(found[0], "Bucket") or "") if len(found) == 1 else None
     if named is None:
-        raise malformed(f"a Rule has one Destination, whose Bucket is arn:aws:s3:REGION::{bucket}")
+        raise malformed(f"a Rule requires one Destination with the Bucket arn:aws:s3:REGION::{bucket}")
     if named[2] != bucket:
-        raise _not_offered("Another bucket as destination", f"name a region, as in arn:aws:s3:REGION::{bucket}")
+        raise _not_offered("A different destination bucket", f"specify a region, as in arn:aws:s3:REGION::{bucket}")
     for one in found[0].children:
         if one.name != "Bucket":
-            raise _not_offered(f"{one.name[:64]} of a destination", "leave it out")
+            raise _not_offered(f"{one.name[:64]} in a Destination", "omit it")
     return named[1] or EVERY_REGION
 
 

@@ -176,7 +176,7 @@ def _claim(credential: str, signed: str, signature: str, *, stamp: str, payload:
             'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/s3/aws4_request"', presigned=presigned
         )
     if parse_basic(stamp) is None or stamp[:8] != parts[1]:
-        raise _malformed("the date of the Credential is not the date of the request", presigned=presigned)
+        raise _malformed("the Credential date does not match the request date", presigned=presigned)
     if len(signature) != _SIGNATURE_DIGITS or not signature.isascii():
         raise _malformed("the Signature is not 64 hex digits", presigned=presigned)
     return Claim(
@@ -231,7 +231,7 @@ def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
         raise _malformed("the header 'host' is not signed", presigned=claim.presigned)
     if len(signed) < len(claim.signed_headers):
         # Each name stands for its header's whole value: 3,000 times the same one would make megabytes to be hashed.
-        raise _malformed("a signed header is named twice", presigned=claim.presigned)
+        raise _malformed("a signed header is listed twice", presigned=claim.presigned)
     covered: dict[str, str] = {}
     for name in head.sent_headers or head.headers:
         if name in signed or not name.startswith("x-amz-"):

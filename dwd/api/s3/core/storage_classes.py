@@ -71,7 +71,7 @@ def read_restore(data: bytes) -> Work[int]:
         return DAYS_DEFAULT
     tree = yield from parse_document(data, "RestoreRequest")
     if any(one.name in {"Type", "SelectParameters", "OutputLocation"} for one in tree.children):
-        raise InvalidArgument("s3.not_implemented", "Restore requests that query objects are not offered")
+        raise InvalidArgument("s3.not_implemented", "Restore requests that query objects are not supported")
     days = text_of(tree, "Days")
     if days is None:
         return DAYS_DEFAULT

@@ -24,7 +24,7 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
     tree = yield from parse_document(data, "Tagging")
     sets = children(tree, "TagSet")
     if len(sets) != 1:
-        raise malformed("one TagSet is wanted")
+        raise malformed("exactly one TagSet is required")
     return tags_of(sets[0], tags_max)
 
 
@@ -34,7 +34,7 @@ def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
     for one in children(parent, "Tag"):
         key, value = text_of(one, "Key"), text_of(one, "Value")
         if key is None or value is None:
-            raise malformed("a Tag has a Key and a Value")
+            raise malformed("a Tag requires a Key and a Value")
         found.append((key, value))
     return checked_tags(found, tags_max)
 
@@ -89,7 +89,7 @@ def decode_tags(kept: bytes) -> dict[str, str]:
 
 
 def _too_many(tags_max: int) -> InvalidArgument:
-    return _invalid(f"Tags cannot be more than {tags_max}", "")
+    return _invalid(f"At most {tags_max} tags are allowed", "")
 
 
 def _invalid(message: str, key: str) -> InvalidArgument:

@@ -34,7 +34,7 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
     tree = yield from parse_document(data, "CompleteMultipartUpload")
     listed = children(tree, "Part")
     if not listed:
-        raise malformed("no Part")
+        raise malformed("at least one Part is required")
     if len(listed) > PART_NUMBER_MAX:
         raise malformed("too many Parts")
     parts: list[CompletedPart] = []
@@ -48,12 +48,14 @@ def _completed_part(part: Element) -> CompletedPart:
     given = texts_of(part)
     number, etag = given.get("PartNumber"), given.get("ETag")
     if number is None or etag is None:
-        raise malformed("a Part without PartNumber or ETag")
+        raise malformed("a Part has no PartNumber or ETag")
     checksum = None
     for tag, text in given.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
             if checksum is not None:
-                raise InvalidArgument("s3.invalid_request", "Give each Part one checksum, of the upload's algorithm.")
+                raise InvalidArgument(
+                    "s3.invalid_request", "Each Part must have one checksum that uses the upload's algorithm."
+                )
             checksum = Checksum(kind=_KIND_OF_TAG[tag], value=value)
     return CompletedPart(number=part_number(number), etag=etag.strip().strip('"'), checksum=checksum)
 
@@ -64,7 +66,7 @@ def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bo
     wanted = headers.get("x-amz-checksum-type", "").upper()
     if algorithm is None:
         if wanted:
-            raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type needs x-amz-checksum-algorithm beside it.")
+            raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type requires x-amz-checksum-algorithm.")
         return _NO_CHECKSUM
     kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
     composite = bool(claims_composite(headers)) if wanted else kind not in FULL_OBJECT_ONLY

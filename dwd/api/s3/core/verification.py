@@ -42,7 +42,7 @@ class Verifier:
 
     def __init__(self, plan: PayloadPlan, signing: ChunkSigning | None) -> None:
         if plan.framing is Framing.CHUNKED_SIGNED and signing is None:
-            raise InvalidArgument("s3.invalid_request", "Signed chunks need a request signed by AWS4-HMAC-SHA256.")
+            raise InvalidArgument("s3.invalid_request", "Signed chunks require a request signed with AWS4-HMAC-SHA256.")
         self.checksum: Checksum | None = None
         self._plan = plan
         self._signing = signing if plan.framing is Framing.CHUNKED_SIGNED else None
@@ -97,7 +97,9 @@ class Verifier:
             self._check_trailers(self._signing, trailers)
         for name in trailers:
             if name.startswith("x-amz-checksum-") and name != plan.declared.trailer:
-                raise InvalidArgument("s3.malformed_trailer", f"Announce the trailer {name[:64]} in x-amz-trailer.")
+                raise InvalidArgument(
+                    "s3.malformed_trailer", f"The trailer {name[:64]} must be declared in x-amz-trailer."
+                )
         if self._kind is not None:
             self._check_kind(self._kind, trailers)
 
@@ -125,7 +127,7 @@ class Verifier:
         name = HEADER_OF[kind]
         if self._plan.declared.trailer:
             if name not in trailers:
-                raise InvalidArgument("s3.malformed_trailer", f"The announced trailer {name} did not come.")
+                raise InvalidArgument("s3.malformed_trailer", f"The declared trailer {name} is missing.")
             declared = decode_digest(trailers[name], DIGEST_BYTES[kind])
             if declared is None:
                 raise InvalidArgument("s3.invalid_request", f"Value for {name} trailing header is invalid.")
@@ -140,7 +142,5 @@ class Verifier:
 def _expect(key: bytes, text: str, claimed: str) -> str:
     expected = signature(key, text)
     if not hmac.compare_digest(expected.encode(), claimed.encode("utf-8", "replace")):
-        raise Unauthenticated(
-            "s3.signature_does_not_match", "The signature of a chunk of the body does not match its bytes."
-        )
+        raise Unauthenticated("s3.signature_does_not_match", "A chunk signature does not match the chunk data.")
     return expected

@@ -52,7 +52,7 @@ def read_versioning(data: bytes) -> Work[Versioning]:
     """Raises InvalidArgument s3.malformed_xml, s3.not_implemented (MFA delete)."""
     tree = yield from parse_document(data, "VersioningConfiguration")
     if text_of(tree, "MfaDelete") not in {None, "Disabled"}:
-        raise InvalidArgument("s3.not_implemented", "MFA delete is not offered", parameter="MfaDelete")
+        raise InvalidArgument("s3.not_implemented", "MFA delete is not supported", parameter="MfaDelete")
     status = text_of(tree, "Status")
     for versioning, name in _STATUS.items():
         if status == name:

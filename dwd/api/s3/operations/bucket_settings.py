@@ -44,7 +44,7 @@ if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {
     "location",
     "versioning",
 }:
-    raise InvariantViolation("every readable bucket setting has an answer")
+    raise InvariantViolation("every readable bucket setting must have a response")
 
 
 async def handle_get(exchange: Exchange) -> Reply:

@@ -47,7 +47,7 @@ async def handle_put(exchange: Exchange) -> Reply:
     """PUT /bucket: CreateBucket. Source: AWS CreateBucket."""
     bucket = exchange.head.bucket
     if exchange.head.headers.get(_NAMESPACE, "global") != "global":
-        raise InvalidArgument("s3.not_implemented", "Only the global namespace is offered.", header=_NAMESPACE)
+        raise InvalidArgument("s3.not_implemented", "Only the global namespace is supported.", header=_NAMESPACE)
     location, tags = await exchange.document(_read_configuration, TAGGING_BYTES_MAX)
     if location and location != exchange.options.region:
         raise InvalidArgument(
@@ -90,7 +90,7 @@ async def _require_same_access(exchange: Exchange, wanted: AclSpec | None) -> No
     if found.acl != spec.acl(found.owner, found.owner):
         raise AlreadyExists(
             "objects.bucket_exists",
-            "The bucket is there already, with another access control list.",
+            "The bucket already exists with a different access control list.",
             bucket=exchange.head.bucket,
         )
 
@@ -102,6 +102,6 @@ def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
     tree = yield from parse_document(data, "CreateBucketConfiguration")
     sets = children(tree, "Tags")
     if len(sets) > 1 or any(child.children and child.name != "Tags" for child in tree.children):
-        raise malformed("only LocationConstraint and one Tags are known; directory buckets are not offered")
+        raise malformed("only LocationConstraint and one Tags element are allowed; directory buckets are not supported")
     tags = tags_of(sets[0], BUCKET_TAGS_MAX) if sets else {}
     return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

@@ -95,4 +95,4 @@ HANDLERS: dict[Operation, Handler] = {
 }
 
 if HANDLERS.keys() | {Operation.PREFLIGHT} != set(Operation):
-    raise InvariantViolation("every operation has a handler, but for the question that comes before one")
+    raise InvariantViolation("every operation except the CORS preflight must have a handler")

@@ -152,7 +152,7 @@ async def handle_abort(exchange: Exchange) -> Reply:
     head = exchange.head
     if "x-amz-if-match-initiated-time" in head.headers:
         raise InvalidArgument(
-            "s3.not_implemented", "x-amz-if-match-initiated-time is for directory buckets. Leave it out."
+            "s3.not_implemented", "x-amz-if-match-initiated-time is supported only for directory buckets. Omit it."
         )
     await exchange.objects.abort_upload(
         exchange.caller, head.bucket, head.key, head.query["uploadId"], deadline=exchange.deadline()

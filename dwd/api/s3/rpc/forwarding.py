@@ -65,19 +65,21 @@ class Forwarding:
 
     async def _answer(self, sender: Region, stream: Carrier[bytes]) -> None:
         if sender.witness:
-            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+            raise PermissionDenied("federation.witness", "a witness region does not serve objects")
         if self.carry_out is None:
-            raise Unavailable("geo.starting", "the node that was asked serves no S3 yet", hint="try again")
+            raise Unavailable("geo.starting", "the target node is not serving S3 yet", hint="try again")
         request = await _next_of(stream)
         target, headers = _text(request.target), _unpacked(request.headers)
         if UPLOAD_ID not in (head := parse_head(request.method, target, headers)).query or self.home_of(head):
-            raise InvalidArgument("geo.malformed", "only requests about this region's own uploads are forwarded to it")
+            raise InvalidArgument(
+                "geo.malformed", "only requests for uploads that started in this region can be forwarded to it"
+            )
         client = Sender(address=request.client_address, tls_version=request.tls_version)
         record = AccessRecord(request_id=request.request_id, method=request.method, sender=client)
         reply = await self.carry_out(target, headers, _ForwardedBody(stream), record)
         if reply.stream is not None:
             await reply.stream.aclose()
-            raise InvalidArgument("geo.malformed", "objects are not read this way")
+            raise InvalidArgument("geo.malformed", "object reads cannot be forwarded")
         result = pb.ForwardedReply(
             status=reply.status,
             headers=_packed(reply.headers),
@@ -126,19 +128,21 @@ async def _send(stream: Carrier[bytes], message: pb.ForwardedRequest) -> bool:
 async def _next_of(stream: Carrier[bytes]) -> pb.ForwardedRequest:
     async with body_timeout(STALL_SECONDS):
         if (message := await stream.read()) is None:
-            raise InvalidArgument("s3.incomplete_body", "the request ended before its body")
+            raise InvalidArgument("s3.incomplete_body", "the request ended before its body was complete")
     return pb.ForwardedRequest.FromString(message)
 
 
 async def _reply_of(home: Region, stream: Carrier[bytes]) -> pb.ForwardedReply:
-    why = "no answer"
+    why = "no response"
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
             if (message := await stream.read()) is not None:
                 return pb.ForwardedReply.FromString(message)
     except (DwError, TimeoutError) as error:
         why = error.code if isinstance(error, DwError) else why
-    raise OutcomeUnknown("geo.forward_failed", f"the upload began in region {home.name}, which broke off ({why})")
+    raise OutcomeUnknown(
+        "geo.forward_failed", f"the upload started in region {home.name}, and forwarding to that region failed ({why})"
+    )
 
 
 def _raw(text: str) -> bytes:

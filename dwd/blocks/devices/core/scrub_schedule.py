@@ -20,7 +20,7 @@ PERIOD_DAYS = Setting(
     default=7.0,
     tiers={Tier.HIGH_STAKES: 1.0, Tier.HYPERSCALE: 3.0},
     per=Level.NODE,
-    affects="Every fragment is read and verified once in so many days. Passes under way adapt their rate at once.",
+    affects="Every fragment is read and verified once in this many days. Running passes adjust their rate immediately.",
 )
 HURRY_MAX = 20.0
 """A late pass runs at most this many times its usual rate, because finishing late is better than a burst."""

@@ -124,7 +124,7 @@ def encode_head(
 def head_size(raw: Buffer) -> int:
     """Length of the head that begins here, unverified. Raises Corrupt when `raw` cannot hold its fixed part."""
     if len(raw) < _FIXED.size:
-        raise Corrupt("blocks.fragment_head", "fragment is cut short")
+        raise Corrupt("blocks.fragment_head", "fragment is truncated")
     fields = _FIXED.unpack_from(raw)
     return _FIXED.size + int(fields[5]) + int(fields[6]) + 4 * _page_count(fields[10]) + _CRC.size
 
@@ -133,13 +133,13 @@ def decode_head(raw: Buffer) -> FragmentHead:
     """The verified head at the start of `raw`. Raises Corrupt, VersionRefused."""
     size = head_size(raw)
     if len(raw) < size:
-        raise Corrupt("blocks.fragment_head", "fragment head is cut short")
+        raise Corrupt("blocks.fragment_head", "fragment header is truncated")
     raw = bytes(raw[:size])
     if crc32c(raw[: -_CRC.size]) != _CRC.unpack_from(raw, size - _CRC.size)[0]:
-        raise Corrupt("blocks.fragment_head", "fragment head fails its checksum")
+        raise Corrupt("blocks.fragment_head", "fragment header checksum mismatch")
     version, index, data, parity, kind, _, _, block, whole, crc, length, partition, epoch = _FIXED.unpack_from(raw)
     if version != FORMAT:
-        raise VersionRefused("blocks.fragment_version", f"fragment of version {version}", version=version)
+        raise VersionRefused("blocks.fragment_version", f"unsupported fragment version {version}", version=version)
     key = FragmentKey(block, index)
     return FragmentHead(key, _scheme(kind, data, parity), whole, crc, length, partition, epoch, size, raw)
 
@@ -152,7 +152,7 @@ def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) ->
         if crc32c(view[at : at + PAGE_BYTES]) != pages[number]:
             raise Corrupt(
                 "blocks.page_checksum",
-                f"page {number} of fragment {head.key.index} of block {head.key.block.hex()} fails its checksum",
+                f"checksum mismatch in page {number} of fragment {head.key.index} of block {head.key.block.hex()}",
                 block=head.key.block.hex(),
                 index=head.key.index,
             )
@@ -164,7 +164,7 @@ def encode_keys(keys: Iterable[FragmentKey]) -> bytes:
 
 def decode_keys(raw: Buffer) -> Sequence[FragmentKey]:
     if len(raw) % _KEY.size:
-        raise Corrupt("blocks.keys", "a list of fragment keys is cut short")
+        raise Corrupt("blocks.keys", "fragment key list is truncated")
     return [FragmentKey(BlockId(block), index) for block, index in _KEY.iter_unpack(raw)]
 
 

@@ -165,7 +165,9 @@ class FragmentIndex:
             row: Any = self._db.execute("SELECT count(*) FROM fragments WHERE segment = ?", (segment,)).fetchone()
             use = self._known().get(segment, _EMPTY)
         if row[0] != use.fragments:
-            raise IndexDamaged("blocks.index_damaged", f"volume {segment}: {row[0]} of {use.fragments} fragments")
+            raise IndexDamaged(
+                "blocks.index_damaged", f"volume {segment}: the index has {row[0]} fragments, expected {use.fragments}"
+            )
 
     def checkpoint(self) -> Checkpoint | None:
         """None: nothing was ever stored."""
@@ -301,14 +303,14 @@ class FragmentIndex:
         application = next(iter(self._db.execute("PRAGMA application_id").fetchone() or (0,)))
         if version not in FORMATS or application != APPLICATION_ID:
             if self._db.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone() is not None:
-                raise IndexDamaged("blocks.index_damaged", f"fragment index of form {version} is made anew")
+                raise IndexDamaged("blocks.index_damaged", f"fragment index has format {version} and will be rebuilt")
             with self._db:
                 self._db.execute(_SCHEMA)
                 self._db.pragma("user_version", FORMATS[0])
                 self._db.execute(f"PRAGMA application_id = {APPLICATION_ID}")
         row = self._db.execute("SELECT journal FROM checkpoint").fetchone()
         if row is not None and row[0] != self._journal:
-            raise IndexDamaged("blocks.index_damaged", "fragment index is of other volumes")
+            raise IndexDamaged("blocks.index_damaged", "fragment index belongs to different volumes")
 
 
 @contextlib.contextmanager
@@ -331,7 +333,7 @@ def _translated() -> Iterator[None]:
 def _entry(row: Sequence[Any]) -> tuple[FragmentKey, Place]:
     block, index = row[0], row[1]
     if type(block) is not bytes or len(block) != BLOCK_ID_BYTES or type(index) is not int:
-        raise IndexDamaged("blocks.index_damaged", "fragment index holds a row that names no fragment")
+        raise IndexDamaged("blocks.index_damaged", "fragment index has a row with an invalid fragment key")
     return FragmentKey(BlockId(block), index), _place(*row[2:])
 
 
@@ -343,4 +345,4 @@ def _place(segment: Any, offset: Any, head: Any, length: Any) -> Place:
 def _sane(*numbers: Any) -> None:
     for number in numbers:
         if type(number) is not int or number < 0:
-            raise IndexDamaged("blocks.index_damaged", "fragment index holds a row that makes no sense")
+            raise IndexDamaged("blocks.index_damaged", "fragment index has an invalid row")

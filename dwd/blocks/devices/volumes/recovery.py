@@ -129,7 +129,7 @@ class _Scan:
             if use.end > size:
                 lost = self._index.drop_lying(segment, size)
                 self._damaged += max(1, lost)
-                _log.warning("volume is gone or cut short", volume=segment, bytes=size, fragments_lost=lost)
+                _log.warning("volume is missing or truncated", volume=segment, bytes=size, fragments_lost=lost)
         here = sizes.get(checkpoint.segment)
         self._tail = Tail(segment=checkpoint.segment, offset=0, sequence=checkpoint.sequence)
         if here is None or checkpoint.offset > here:
@@ -202,7 +202,7 @@ class _Scan:
                 self._changes.update(changes_of_frame(frame, payload))
             except Corrupt as error:
                 self._damaged += 1
-                _log.warning("volume holds an unreadable fragment", offset=frame.position.offset, error=str(error))
+                _log.warning("volume contains an unreadable fragment", offset=frame.position.offset, error=str(error))
 
     def _flush(self) -> None:
         tail = self._tail

@@ -37,7 +37,7 @@ LIVE_SHARE_SHORT = 0.95
 """The same, when a device has reached its reserve."""
 
 if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTES > VOLUME_BYTES_MIN:
-    raise InvariantViolation("half of the smallest volume must hold the largest fragment")
+    raise InvariantViolation("the largest fragment must fit in half of the smallest volume")
 
 
 @frozen

@@ -28,7 +28,7 @@ def read_range(
         content = memoryview(read_at(place.offset + place.head + start, end - start))
     head = decode_head(raw)
     if head.key != key or head.size != place.head or head.length != place.length or len(content) != end - start:
-        raise Corrupt("blocks.fragment_misplaced", "another fragment lies where the index points")
+        raise Corrupt("blocks.fragment_misplaced", "the index points to a different fragment")
     verify_pages(head, content, first_page=first)
     return head, content[offset - start : offset - start + length]
 
@@ -37,6 +37,6 @@ def check(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
     """Verify that `content`, as read from `place`, is this fragment and sound. Return its head. Raises Corrupt."""
     head = decode_head(content)
     if head.key != key or head.size != place.head or head.length != place.length or len(content) != place.bytes:
-        raise Corrupt("blocks.fragment_misplaced", "another fragment lies where the index points")
+        raise Corrupt("blocks.fragment_misplaced", "the index points to a different fragment")
     verify_pages(head, memoryview(content)[head.size :])
     return head

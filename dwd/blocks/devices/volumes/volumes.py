@@ -119,7 +119,7 @@ class Volumes:
     def put(self, fragments: Sequence[tuple[FragmentKey, Buffer, Buffer]]) -> asyncio.Future[Sequence[Position]]:
         """Append (key, encoded head, bytes); the future is done when all are durable. Raises Busy, StorageFailed."""
         if len(self._overlay) >= OVERLAY_ROWS_MAX:
-            raise Busy("blocks.index_behind", f"{len(self._overlay)} changes wait to be written into the index")
+            raise Busy("blocks.index_behind", f"{len(self._overlay)} changes are waiting to be written to the index")
         frames = [
             Frame(kind=FRAME_FRAGMENT, group=0, replica=key.index, pieces=(head, content))
             for key, head, content in fragments
@@ -367,4 +367,4 @@ class Volumes:
 
 
 def _absent(key: FragmentKey) -> NotFound:
-    return NotFound("blocks.no_such_fragment", f"fragment {key.index} of block {key.block.hex()} is not here")
+    return NotFound("blocks.no_such_fragment", f"fragment {key.index} of block {key.block.hex()} is not on this device")

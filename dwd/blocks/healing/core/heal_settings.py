@@ -9,12 +9,16 @@ PACE = Setting(
     kind=OrWord(Size(least=64 * KIB, most=TIB, per_second=True), "auto"),
     default=None,
     per=Level.NODE,
-    affects="Repair and rebalancing may use so many bytes a second of each device, at once. With auto they take what "
-    "clients leave. Urgent repairs go faster than a fixed pace.",
+    affects=(
+        "Bytes per second that repair and rebalancing can use on each device. Takes effect immediately. With "
+        "auto, they use the capacity that clients leave free. Urgent repairs exceed a fixed rate."
+    ),
 )
 EXPOSURE_MINUTES = Setting(
     name="heal.exposure_minutes",
     kind=Whole(least=1, most=7 * 24 * 60, unit="minutes"),
     default=30,
-    affects="A block may be one loss from unreadable for so long. After that, `dwctl heal status` raises an alarm.",
+    affects=(
+        "How long a block can stay one failure away from being unreadable before `dwctl heal status` raises an alarm."
+    ),
 )

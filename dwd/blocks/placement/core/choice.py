@@ -149,8 +149,8 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
     if not profile_keeps(policy.goal, written, domains):
         raise InvalidArgument(
             "blocks.against_goal",
-            f"{written.name} does not survive the loss of a {policy.goal} on {domains}, which is the bucket's goal",
-            hint="choose the profile auto, or lower the goal: `dwctl bucket survive BUCKET GOAL`",
+            f"{written.name} on {domains} does not meet the bucket's goal of surviving the loss of a {policy.goal}",
+            hint="choose the auto profile, or lower the goal with `dwctl bucket survive BUCKET GOAL`",
         )
     return chosen
 
@@ -161,7 +161,7 @@ def shortfall(profile: Profile, domains: Domains) -> str:
     several nodes, so many of them that no node takes more fragments with it than may be lost.
     """
     if domains.devices < profile.fragments:
-        return f"needs {profile.fragments} devices, the cluster has {domains.devices}"
+        return f"needs {profile.fragments} devices, but the cluster has {domains.devices}"
     if not profile.parity or domains.nodes <= 1:
         return ""
     fullest = spread(domains, profile.fragments).nodes[0]
@@ -169,9 +169,9 @@ def shortfall(profile: Profile, domains: Domains) -> str:
         return ""
     nodes = -(-profile.fragments // profile.parity)
     return (
-        f"needs {profile.fragments} devices on at least {nodes} nodes, {profile.parity} on a node at most: "
-        f"on {domains} one node would hold {fullest} of {profile.fragments} fragments, of which {profile.parity} may "
-        "be lost"
+        f"needs {profile.fragments} devices on at least {nodes} nodes, at most {profile.parity} per node: "
+        f"with {domains}, one node would store {fullest} of {profile.fragments} fragments, but only "
+        f"{profile.parity} can be lost"
     )
 
 
@@ -211,17 +211,17 @@ def in_place_of(profile: Profile, domains: Domains, *, allow_fallback: bool) -> 
 
 def _asked_for(name: str) -> tuple[str, ...]:
     scheme = parse_profile(name).scheme
-    return (f"{name} is what it asks for",) if scheme == name else (f"{name} is a name of {scheme}",)
+    return (f"{name} was requested explicitly",) if scheme == name else (f"{name} is an alias for {scheme}",)
 
 
 def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile, tuple[str, ...]]:
     wanted = LOSSES[tier][policy.criticality]
     one_node = domains.nodes <= 1
     at_hand = domains.devices if one_node else domains.nodes
-    of_whom = f"{tier_name(tier)}{'' if policy.tier else ' (of the cluster)'}"
+    of_whom = f"{tier_name(tier)}{'' if policy.tier else ' (cluster default)'}"
     reasons = [
-        f"tier {of_whom} and criticality {policy.criticality.name.lower()}: {_losses(wanted)} to be survived",
-        f"{domains}: {at_hand} failure domains{', the devices of the one node there is' if one_node else ''}",
+        f"tier {of_whom} and criticality {policy.criticality.name.lower()}: must survive {_losses(wanted)}",
+        f"{domains}: {at_hand} failure domains{', the devices of the only node' if one_node else ''}",
     ]
     rows = [
         parse_profile(name)
@@ -231,7 +231,7 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
     keeping = [row for row in rows if profile_keeps(policy.goal, row, domains)]
     if policy.goal is not Goal.NONE:
         reasons.append(
-            f"its goal is to survive the loss of a {policy.goal}{'' if keeping else '; no profile does here'}"
+            f"the goal is to survive the loss of a {policy.goal}{'' if keeping else '; no profile can on this cluster'}"
         )
     rows = keeping or rows
     zoned = [p for p in rows if len(domains.zones) > 1 and survived(domains, data=p.data, parity=p.parity).zones]
@@ -239,14 +239,16 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
     found = rows[-1]
     if len(domains.zones) > 1:
         if not asks_for_zones and policy.goal is not Goal.ZONE:
-            reasons.append("the loss of a whole zone counts from tier enterprise or criticality high on")
+            reasons.append("zone loss is considered only for tier enterprise or criticality high and above")
         elif zoned:
             found = zoned[-1]
-            reasons.append(f"of {len(domains.zones)} zones one may be lost with all its nodes")
+            reasons.append(f"one of the {len(domains.zones)} zones can be lost with all its nodes")
         else:
-            reasons.append("no profile of the table survives the loss of a zone here")
+            reasons.append("no auto profile survives the loss of a zone on this cluster")
     if found.parity < wanted:
-        reasons.append(f"more than {found.scheme} takes more domains: {_next_row(wanted, at_hand)}")
+        reasons.append(
+            f"a stronger profile than {found.scheme} needs more failure domains: {_next_row(wanted, at_hand)}"
+        )
     return found, tuple(reasons)
 
 
@@ -266,8 +268,8 @@ def _thriftiest(
     )
     found = min(as_good, key=lambda row: row.overhead, default=profile)
     if found.overhead >= profile.overhead:
-        return profile, (*reasons, "nothing that survives as much takes less room here")
-    return found, (*reasons, f"{found.scheme} survives as much as {profile.scheme} and takes less room")
+        return profile, (*reasons, "no equally durable profile uses less space on this cluster")
+    return found, (*reasons, f"{found.scheme} is as durable as {profile.scheme} and uses less space")
 
 
 def profile_keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
@@ -276,7 +278,7 @@ def profile_keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
 
 def _next_row(wanted: int, at_hand: int) -> str:
     needed = next((d for d, name in LADDERS[wanted] if d > at_hand and parse_profile(name).parity >= wanted), 0)
-    return f"{_losses(wanted)} are survived from {needed} on" if needed else "no profile of the table does"
+    return f"surviving {_losses(wanted)} requires at least {needed}" if needed else "no auto profile qualifies"
 
 
 def _losses(count: int) -> str:

@@ -54,6 +54,6 @@ def check_class(storage_class: str) -> str:
         raise InvalidArgument(
             "objects.invalid_storage_class",
             "The storage class you specified is not valid",
-            hint=f"there are {', '.join(STORAGE_CLASSES)}",
+            hint=f"use one of {', '.join(STORAGE_CLASSES)}",
         )
     return storage_class

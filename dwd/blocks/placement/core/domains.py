@@ -80,9 +80,11 @@ def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains
     if not 0 < zones <= nodes <= devices <= DEVICES_MAX:
         raise InvalidArgument(
             "blocks.impossible_cluster",
-            f"{counted(devices, 'device', commas=True)} on {counted(nodes, 'node', commas=True)}"
-            f" in {counted(zones, 'zone', commas=True)} cannot be",
-            hint=f"every zone has a node and every node a device; at most {DEVICES_MAX:,} devices",
+            (
+                f"{counted(devices, 'device', commas=True)} on {counted(nodes, 'node', commas=True)} in "
+                f"{counted(zones, 'zone', commas=True)} is not a valid cluster"
+            ),
+            hint=f"specify at least one node per zone, one device per node, and at most {DEVICES_MAX:,} devices",
         )
     per_node = [devices // nodes + (n < devices % nodes) for n in range(nodes)]
     return Domains(zones=tuple(tuple(per_node[z::zones]) for z in range(zones)))

@@ -139,19 +139,19 @@ def encoded_bytes(devices: Sequence[LayoutDevice], partitions: int, width: int) 
 def decode_layout(raw: bytes) -> Layout:
     """The inverse of `encode_layout`, also for version 1. Raises Corrupt, VersionRefused."""
     if len(raw) < _HEAD.size + _CRC.size or zlib.crc32(raw[: -_CRC.size]) != _CRC.unpack(raw[-_CRC.size :])[0]:
-        raise Corrupt("blocks.layout_corrupt", "layout fails its checksum")
+        raise Corrupt("blocks.layout_corrupt", "layout checksum mismatch")
     magic, version, epoch, partitions, width, count = _HEAD.unpack_from(raw)
     if magic != _MAGIC:
-        raise Corrupt("blocks.layout_corrupt", "not a layout")
+        raise Corrupt("blocks.layout_corrupt", "data is not a layout")
     if version not in {1, FORMAT}:
-        raise VersionRefused("blocks.layout_version", f"layout of version {version}", version=version)
+        raise VersionRefused("blocks.layout_version", f"unsupported layout version {version}", version=version)
     try:
         devices, at = (_devices_1 if version == 1 else _devices)(raw, count)
     except (IndexError, struct.error, UnicodeDecodeError):
-        raise Corrupt("blocks.layout_corrupt", "layout's table of devices is cut short") from None
+        raise Corrupt("blocks.layout_corrupt", "the layout's device table is truncated") from None
     slots = _slots_from_wire(raw[at : -_CRC.size], 2 if version == 1 else _index_bytes(count))
     if len(slots) != partitions * width or (slots and max(slots) >= count):
-        raise Corrupt("blocks.layout_corrupt", "layout's lists do not fit its table of devices")
+        raise Corrupt("blocks.layout_corrupt", "the layout's lists do not match its device table")
     return Layout(epoch=LayoutEpoch(epoch), partitions=partitions, width=width, devices=devices, slots=slots)
 
 
@@ -207,7 +207,7 @@ def _slots_to_wire(slots: array[int], devices: int) -> bytes:
 
 def _slots_from_wire(raw: bytes, index_bytes: int) -> array[int]:
     if len(raw) % index_bytes:
-        raise Corrupt("blocks.layout_corrupt", "layout's lists are cut short")
+        raise Corrupt("blocks.layout_corrupt", "the layout's lists are truncated")
     made = array("B" if index_bytes == 1 else "H")
     made.frombytes(raw)
     if byteorder == "little":

@@ -46,9 +46,9 @@ class WhatIf:
         known = {device.device for device in members}
         for device in (*self.removed_devices, *self.weights):
             if device not in known:
-                raise NotFound("layout.no_such_device", f"device {hex_id(device)} is in no layout of these members")
+                raise NotFound("layout.no_such_device", f"device {hex_id(device)} is not among the layout's devices")
         if any(not 0 <= weight <= WEIGHT_MAX for weight in self.weights.values()):
-            raise InvalidArgument("layout.bad_weight", f"a weight goes from 0 to {WEIGHT_MAX}")
+            raise InvalidArgument("layout.bad_weight", f"a weight must be between 0 and {WEIGHT_MAX}")
         staying = [
             replace(device, weight=self.weights.get(device.device, device.weight))
             for device in members
@@ -64,7 +64,9 @@ class WhatIf:
 
 def _devices_of(added: AddedNode, usual: int) -> list[LayoutDevice]:
     if not added.name or not 0 < added.devices <= DEVICES_ADDED_MAX or not 0 <= added.weight <= WEIGHT_MAX:
-        raise InvalidArgument("layout.bad_node", "a node to be added has a name, devices and a weight in bounds")
+        raise InvalidArgument(
+            "layout.bad_node", "a node to add needs a name, and a device count and weight within the limits"
+        )
     return [
         LayoutDevice(
             device=DeviceId(_imagined("device", f"{added.name}/{number}")),

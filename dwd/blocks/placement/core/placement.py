@@ -48,7 +48,7 @@ def plan_layout(
     """
     table = tuple(sorted((d for d in devices if d.weight > 0), key=lambda d: d.device))
     if not table or len(table) > DEVICES_MAX or len({d.device for d in table}) != len(table):
-        raise InvalidArgument("blocks.layout_devices", "a layout needs distinct devices of positive weight")
+        raise InvalidArgument("blocks.layout_devices", "a layout needs distinct devices with positive weights")
     width = min(width, len(table))
     partitions = partitions or partitions_for(table, width, previous.partitions if previous is not None else 0)
     planner = Planner(
@@ -69,7 +69,7 @@ def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) 
     if encoded_bytes(table, partitions, width) > LAYOUT_BYTES_MAX:
         raise InvalidArgument(
             "blocks.layout_too_large",
-            f"a layout of {len(table)} devices and {partitions} partitions takes more than {LAYOUT_BYTES_MAX} bytes",
+            f"a layout with {len(table)} devices and {partitions} partitions exceeds {LAYOUT_BYTES_MAX} bytes",
             hint="use fewer and larger devices",
         )
     while (

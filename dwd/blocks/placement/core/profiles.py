@@ -95,9 +95,11 @@ def parse_profile(name: str) -> Profile:
     if profile is None:
         raise InvalidArgument(
             "blocks.unknown_profile",
-            f"not a profile: {name[:40]!r}",
-            hint=f"none, replica-2..{COPIES_MAX}, rs-K-M (K 1..{DATA_FRAGMENTS_MAX}, M 1..{PARITY_FRAGMENTS_MAX}), "
-            f"raid6-K, raidz3-K (K >= 2), {', '.join(ALIASES)} or auto",
+            f"unknown profile {name[:40]!r}",
+            hint=(
+                f"use none, replica-2..{COPIES_MAX}, rs-K-M (K 1..{DATA_FRAGMENTS_MAX}, M "
+                f"1..{PARITY_FRAGMENTS_MAX}), raid6-K, raidz3-K (K >= 2), {', '.join(ALIASES)} or auto"
+            ),
         )
     return profile
 

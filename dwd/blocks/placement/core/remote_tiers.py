@@ -46,7 +46,7 @@ def parse_remote_tier(text: str) -> RemoteTier:
     if match is None or len(match[3] or "") > PREFIX_CHARACTERS_MAX:
         raise InvalidArgument(
             "blocks.depot",
-            f"not a place on a remote: {text[:80]!r}",
-            hint="write REMOTE/BUCKET or REMOTE/BUCKET/PREFIX; `dwctl remote list` shows the remotes",
+            f"{text[:80]!r} is not a valid remote location",
+            hint="use REMOTE/BUCKET or REMOTE/BUCKET/PREFIX; run `dwctl remote list` to list remotes",
         )
     return RemoteTier(remote=match[1], bucket=match[2], prefix=match[3] or "")

@@ -28,8 +28,8 @@ def warnings(movement: Movement) -> tuple[str, ...]:
             told += stuck(survival.profile.name, survival.during, survival.at_worst)
         elif survival.before is None and survival.after.devices < survival.profile.parity:
             told.append(
-                f"{survival.profile.name}: there are too few devices to survive {survival.profile.parity} losses; "
-                f"{survival.after.devices} are survived"
+                f"{survival.profile.name}: too few devices to survive {survival.profile.parity} losses; it "
+                f"survives {survival.after.devices}"
             )
     return tuple(told)
 
@@ -41,7 +41,7 @@ def _lowered(survival: Survival, *, hard: bool) -> Iterator[str]:
     for level, before, after in _levels(survival.before, survival.after):
         if (level in _HARD) is hard and after < min(before, promise):
             name = survival.profile.name
-            yield f"{name}: losses of {level} survived fall from {before} to {after} (promised: {promise})"
+            yield f"{name}: tolerated losses of {level} drop from {before} to {after} (promised: {promise})"
 
 
 def stuck(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
@@ -52,8 +52,8 @@ def stuck(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
             found.setdefault((least, lowest), []).append(level)
     for (least, lowest), levels in found.items():
         yield (
-            f"{name}: should a device stop taking data meanwhile, {lowest} instead of {least} losses of"
-            f" {' and '.join(levels)} may be survived until it goes on"
+            f"{name}: if a device stops accepting data during the move, tolerated losses of "
+            f"{' and '.join(levels)} may drop from {least} to {lowest} until the move resumes"
         )
 
 

@@ -55,6 +55,6 @@ class Progress:
 def _lock_words(row: ObjectRow) -> str:
     key = repr(row.key[:KEY_CHARACTERS_MAX])
     if row.lock.hold or row.lock.mode is LockMode.NONE:
-        return f"{key} has a legal hold"
+        return f"{key} is under legal hold"
     end = datetime.fromtimestamp(row.lock.until_unix_ms // 1_000, UTC)
-    return f"{key} is under {row.lock.mode.name.lower()} until {end:%Y-%m-%d %H:%M} UTC"
+    return f"{key} is under {row.lock.mode.name.lower()} retention until {end:%Y-%m-%d %H:%M} UTC"

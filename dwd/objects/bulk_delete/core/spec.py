@@ -32,23 +32,27 @@ class DeleteSpec:
 def read_spec(kind: str, arguments: Mapping[str, str]) -> DeleteSpec:
     """Raises InvalidArgument."""
     if unknown := set(arguments) - _ARGUMENTS[kind]:
-        raise _refusal(kind, f"{kind} takes no {', '.join(sorted(unknown))[:80]}")
+        raise _refusal(kind, f"{kind} does not accept {', '.join(sorted(unknown))[:80]}")
     bucket, prefix = arguments.get("bucket", ""), arguments.get("prefix", "")
     BUCKET_NAME.check(bucket)
     if kind == DELETE:
         if not prefix:  # more often an unset variable of a script than intended
             raise InvalidArgument(
-                "emptying.no_prefix", "the prefix is empty", hint=f"see `dwctl bucket empty {bucket}`"
+                "emptying.no_prefix",
+                "the prefix is empty",
+                hint=f"to delete all objects, run `dwctl bucket empty {bucket}`",
             )
         KEY.check(prefix)
     versions = arguments.get("versions", "all" if kind == EMPTY else "current")
     if versions not in {"all", "current"}:
-        raise _refusal(kind, f"versions is all or current, not {versions[:40]!r}")
+        raise _refusal(kind, f"versions must be all or current, not {versions[:40]!r}")
     pace = parse_number(arguments.get("pace", str(PACE_DEFAULT)))
     if pace is None or not 0 <= pace <= PACE_MAX:
-        raise _refusal(kind, f"the pace is a whole number from 0 to {PACE_MAX}")
+        raise _refusal(kind, f"the pace must be a whole number from 0 to {PACE_MAX}")
     return DeleteSpec(bucket=bucket, prefix=prefix, all_versions=versions == "all", pace=pace)
 
 
 def _refusal(kind: str, message: str) -> InvalidArgument:
-    return InvalidArgument("emptying.arguments", message, hint=f"it takes {', '.join(sorted(_ARGUMENTS[kind]))}")
+    return InvalidArgument(
+        "emptying.arguments", message, hint=f"valid arguments: {', '.join(sorted(_ARGUMENTS[kind]))}"
+    )

@@ -10,15 +10,17 @@ from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 
 def _expires_sooner(values: Values) -> str:
     seconds = values[DAY]
-    return f"Objects of all buckets expire as if a day lasted {seconds} s." if seconds else ""
+    return f"Objects in all buckets expire as if a day lasted {seconds} s." if seconds else ""
 
 
 DAY: Setting[int | None] = Setting(
     name="lifecycle.day_seconds",
     kind=OrWord(Whole(least=1, most=DAY_SECONDS - 1, unit="seconds"), "real"),
     default=None,
-    affects="A day of all lifecycle rules lasts so long, for drills. Objects expire that much sooner. "
-    "Clients are still told the dates of the calendar.",
+    affects=(
+        "Length of a day in all lifecycle rules, for drills. Objects expire correspondingly sooner. Clients still "
+        "see the calendar dates."
+    ),
     danger=_expires_sooner,
     portable=False,
 )

@@ -25,16 +25,16 @@ def _actions(rule: Rule) -> Iterator[str]:
     if rule.expires is not None:
         yield f"expire {_when(rule.expires)}"
     if rule.sweeps_markers:
-        yield "delete markers go once nothing is behind them"
+        yield "remove expired delete markers"
     for move in rule.moves:
         yield f"move to {move.storage_class} {_when(move.when)}"
     if rule.noncurrent_days is not None:
-        yield f"noncurrent versions go after {_days(rule.noncurrent_days)}{_kept(rule.noncurrent_kept)}"
+        yield f"delete noncurrent versions after {_days(rule.noncurrent_days)}{_kept(rule.noncurrent_kept)}"
     for move in rule.noncurrent_moves:
         kept = _kept(move.kept)
-        yield f"noncurrent versions move to {move.storage_class} after {_days(move.when.days or 0)}{kept}"
+        yield f"move noncurrent versions to {move.storage_class} after {_days(move.when.days or 0)}{kept}"
     if rule.abort_days is not None:
-        yield f"uploads not completed after {_days(rule.abort_days)} are given up"
+        yield f"abort incomplete uploads after {_days(rule.abort_days)}"
 
 
 def _when(when: When) -> str:
@@ -46,4 +46,4 @@ def _days(days: int) -> str:
 
 
 def _kept(kept: int) -> str:
-    return f", but for the newest {kept}" if kept else ""
+    return f", except the newest {kept}" if kept else ""

@@ -68,8 +68,8 @@ def check_endpoint(url: str) -> str:
 def _bad_endpoint(url: str) -> InvalidArgument:
     return InvalidArgument(
         "remote.endpoint",
-        f"not the address of an S3 server: {_without_user(url)[:100]!r}",
-        hint="write it like https://minio.example.com:9000, without a bucket and without keys",
+        f"{_without_user(url)[:100]!r} is not a valid S3 endpoint",
+        hint="use a URL such as https://minio.example.com:9000, without a bucket or credentials",
     )
 
 

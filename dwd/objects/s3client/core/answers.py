@@ -41,7 +41,7 @@ def read(data: bytes, root: str) -> Work[Element]:
     try:
         return (yield from parse_document(data.strip(), root))
     except InvalidArgument as error:
-        raise malformed(f"not a {root}: {error.fields.get('why', error.message)}") from error
+        raise malformed(f"invalid {root}: {error.fields.get('why', error.message)}") from error
 
 
 def read_listing(data: bytes) -> Work[Listing]:
@@ -54,7 +54,7 @@ def read_listing(data: bytes) -> Work[Listing]:
             yield
         objects.append(_listed(texts_of(one), decode))
     if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
-        raise malformed("a listing that leaves out some of its keys")
+        raise malformed("a listing omits some of its keys")
     token = text_of(tree, "NextContinuationToken") or ""
     return Listing(
         objects=tuple(objects),
@@ -90,7 +90,7 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
     )
     truncated = _is_truncated(tree, unsaid=bool(following[0][1]))
     if not all(one.key for one in versions) or (truncated and not following[0][1]):
-        raise malformed("a listing of versions that lacks a key")
+        raise malformed("a version listing is missing a key")
     return versions, following if truncated else ()
 
 
@@ -101,14 +101,14 @@ def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
         return unsaid
     word = (said or "").strip().lower()
     if word not in {"true", "1", "false", "0"}:
-        raise malformed("a listing that does not say whether it is complete")
+        raise malformed("a listing does not indicate whether it is truncated")
     return word in {"true", "1"}
 
 
 def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
     size, modified = parse_number(said.get("Size", "")), parse_iso_date(said.get("LastModified", ""))
     if size is None or modified is None or not said.get("Key"):
-        raise malformed("an object without a key, size or date")
+        raise malformed("an object has no key, size or date")
     return RemoteObject(
         key=decode(said["Key"]),
         size=size,
@@ -125,11 +125,11 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
         said = texts_of(one)
         number = parse_number(said.get("PartNumber", ""))
         if not number or "ETag" not in said:
-            raise malformed("a part without a number or etag")
+            raise malformed("a part has no number or ETag")
         found.append(CompletedPart(number=number, etag=unquoted(said["ETag"])))
     more = _is_truncated(tree, unsaid=bool(found))
     if more and not found:
-        raise malformed("a listing that does not say how it goes on")
+        raise malformed("a truncated listing has no continuation marker")
     return tuple(found), found[-1].number if more else 0
 
 
@@ -155,7 +155,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
     """The text of one child that must be there."""
     found = text_of((yield from read(data, root)), name)
     if not found:
-        raise malformed(f"a {root} without {name}")
+        raise malformed(f"{root} has no {name}")
     return found
 
 
@@ -208,6 +208,6 @@ def quoted(etag: str) -> str:
 def malformed(why: str) -> Corrupt:
     return Corrupt(
         "remote.malformed_answer",
-        f"the server's answer is not S3's: {why}",
-        hint="is the address that of an S3 server, and not of its console or a proxy?",
+        f"the server returned an invalid S3 response: {why}",
+        hint="check that the endpoint is the S3 API, not a web console or a proxy",
     )

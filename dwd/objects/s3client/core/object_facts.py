@@ -31,10 +31,10 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
     size = size_of(headers)
     modified = parse_http_date(headers.get("last-modified", ""))
     if size is None or modified is None:
-        raise malformed("an object without a length or date")
+        raise malformed("an object has no length or date")
     etag = unquoted(headers.get("etag", ""))
     if _is_web_page(etag, headers):
-        raise malformed("a web page in place of an object")
+        raise malformed("got a web page instead of an object")
     return RemoteObject(
         key=key,
         size=size,
@@ -69,16 +69,16 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
     """Raises Conflict or Corrupt unless an answer to GET holds the state and the bytes that were asked for."""
     found = object_of(key, headers)
     if is_decompressed(headers):
-        raise malformed("an object that is unpacked on its way; give it Cache-Control: no-transform")
+        raise malformed("an object was decompressed in transit; set Cache-Control: no-transform on it")
     if etag and found.etag != etag:
-        raise Conflict("remote.changed", f"the server sent another state of {key!r} than was asked for")
+        raise Conflict("remote.changed", f"the server returned a different version of {key!r} than requested")
     start, end = (0, found.size) if wanted is None else (wanted.start, min(wanted.end, found.size))
     if "content-range" in headers:
         right = headers["content-range"].endswith(f" {start}-{end - 1}/{found.size}")
     else:
         right = status == 200 and (start, end) == (0, found.size)
     if not right:
-        raise malformed("other bytes of the object than were asked for")
+        raise malformed("got a different byte range than requested")
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:

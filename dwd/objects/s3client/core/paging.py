@@ -23,10 +23,10 @@ class LoopGuard:
         if last is None:
             self._empty += 1
             if self._empty > EMPTY_PAGES_MAX:
-                raise malformed(f"a listing with over {EMPTY_PAGES_MAX:,} empty pages in a row")
+                raise malformed(f"a listing has over {EMPTY_PAGES_MAX:,} consecutive empty pages")
             return
         if last in (self._previous, self._checkpoint):
-            raise malformed("a listing that repeats itself")
+            raise malformed("a listing repeats itself")
         self._previous, self._empty = last, 0
         self._pages += 1
         if self._pages.bit_count() == 1:

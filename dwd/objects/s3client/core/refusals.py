@@ -35,18 +35,22 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "ObjectLockConfigurationNotFoundError": (NotFound, "remote.no_object_lock", ""),
     "ObjectLockConfigurationNotFound": (NotFound, "remote.no_object_lock", ""),
     "NoSuchObjectLockConfiguration": (NotFound, "remote.no_object_lock", ""),
-    "NoSuchBucket": (NotFound, "remote.no_such_bucket", "is the bucket's name right, and the server's?"),
+    "NoSuchBucket": (NotFound, "remote.no_such_bucket", "check the bucket name and the endpoint"),
     "NoSuchUpload": (NotFound, "remote.no_such_upload", ""),
-    "AccessDenied": (PermissionDenied, "remote.denied", "give the key the right to do this, or use another one"),
+    "AccessDenied": (PermissionDenied, "remote.denied", "grant the access key this permission, or use another key"),
     "AccountProblem": (PermissionDenied, "remote.denied", ""),
     "AllAccessDisabled": (PermissionDenied, "remote.denied", ""),
-    "InvalidAccessKeyId": (Unauthenticated, "remote.bad_keys", "see `dwctl remote list`, set the right key"),
-    "SignatureDoesNotMatch": (Unauthenticated, "remote.bad_keys", "the secret key is not that of the access key"),
-    "ExpiredToken": (Unauthenticated, "remote.keys_expired", "set new keys"),
-    "ExpiredTokenException": (Unauthenticated, "remote.keys_expired", "set new keys"),
-    "InvalidToken": (Unauthenticated, "remote.keys_expired", "set new keys"),
-    "TokenRefreshRequired": (Unauthenticated, "remote.keys_expired", "set new keys"),
-    "RequestTimeTooSkewed": (Unauthenticated, "remote.clock", "set the clock of this node, or the server's"),
+    "InvalidAccessKeyId": (
+        Unauthenticated,
+        "remote.bad_keys",
+        "check the access key in `dwctl remote list`, and set the correct one",
+    ),
+    "SignatureDoesNotMatch": (Unauthenticated, "remote.bad_keys", "check that the secret key matches the access key"),
+    "ExpiredToken": (Unauthenticated, "remote.keys_expired", "update the credentials"),
+    "ExpiredTokenException": (Unauthenticated, "remote.keys_expired", "update the credentials"),
+    "InvalidToken": (Unauthenticated, "remote.keys_expired", "update the credentials"),
+    "TokenRefreshRequired": (Unauthenticated, "remote.keys_expired", "update the credentials"),
+    "RequestTimeTooSkewed": (Unauthenticated, "remote.clock", "synchronize the clocks of this node and the server"),
     "PreconditionFailed": (Conflict, "remote.changed", ""),
     "InvalidRange": (InvalidArgument, "remote.no_such_range", "the object is shorter than expected"),
     "InvalidObjectState": (Conflict, "remote.archived", "restore the object from its archive first"),
@@ -63,9 +67,9 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "InternalError": (Unavailable, "remote.internal_error", ""),
     "RequestTimeout": (Unavailable, "remote.timeout", ""),
     "IncompleteBody": (Unavailable, "remote.cut_off", ""),
-    "BadDigest": (Corrupt, "remote.bad_digest", "bytes were damaged on their way; try again"),
+    "BadDigest": (Corrupt, "remote.bad_digest", "the data was corrupted in transit; try again"),
     "EntityTooLarge": (InvalidArgument, "remote.too_large", ""),
-    "NotImplemented": (InvalidArgument, "remote.not_offered", "the server does not offer this"),
+    "NotImplemented": (InvalidArgument, "remote.not_offered", "the server does not support this operation"),
 }
 _BY_STATUS: Mapping[int, str] = {
     401: "InvalidAccessKeyId",
@@ -130,14 +134,16 @@ def _document(body: bytes) -> dict[str, str]:
 def _error(status: int, code: str, message: str, headers: Mapping[str, str], body: bytes) -> DwError:
     found = _KINDS.get(code) or _KINDS.get(_BY_STATUS.get(status, ""))
     if code:
-        told = f"the server says {_short(code)}" + (f": {_short(message)}" if message else "")
+        told = f"the server returned {_short(code)}" + (f": {_short(message)}" if message else "")
     elif body:
-        told = f"the server answered {status} with {_short(headers.get('content-type', 'bytes'))} that is not S3's"
+        told = (
+            f"the server returned status {status} with a non-S3 body ({_short(headers.get('content-type', 'bytes'))})"
+        )
     else:
-        told = f"the server answered {status}"
+        told = f"the server returned status {status}"
     if found is None:
         error = DwError(
-            "remote.refused", told, hint="" if code else "check the address, and any proxy before the server"
+            "remote.refused", told, hint="" if code else "check the endpoint and any proxy in front of the server"
         )
     else:
         kind, ours, hint = found

@@ -59,9 +59,9 @@ async def on_nodes(
         try:
             reported = await _ask(context, row.node, pb.SettingsInUseRequest(keys=own, catch_up=catch_up))
         except VersionRefused:
-            found.state, found.why = "unaware", "its daemon is too old to tell"
+            found.state, found.why = "unaware", "the node's release is too old to report settings"
         except DwError as error:
-            found.state, found.why = "unreachable", f"it gave no answer ({error.code})"
+            found.state, found.why = "unreachable", f"the node did not respond ({error.code})"
         else:
             found.uses = ", ".join(reported.values[key] for key in wanted if key in reported.values)
             found.behind.extend(split_key(key)[0] for key, value in wanted.items() if reported.values.get(key) != value)
@@ -102,11 +102,11 @@ def _resolved(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, st
 
 def _state(wanted: Mapping[str, str], reported: pb.SettingsInUse, version: int) -> tuple[str, str]:
     if unknown := [key for key in wanted if key not in reported.values]:
-        return "unaware", f"its daemon does not know {split_key(unknown[0])[0]}"
+        return "unaware", f"the node's release does not support {split_key(unknown[0])[0]}"
     if all(reported.values[key] == value for key, value in wanted.items()):
         return CURRENT, ""
     if reported.version < version:
-        return "lagging", f"its copy of control has version {reported.version} of the settings, not {version}"
+        return "lagging", f"the node has settings version {reported.version}, not {version}"
     if reported.version > version:
-        return "different", f"somebody made version {reported.version} meanwhile"
-    return "different", "it has the newest settings, and works with another value"
+        return "different", f"the settings have since changed to version {reported.version}"
+    return "different", "the node has the latest settings but uses a different value"

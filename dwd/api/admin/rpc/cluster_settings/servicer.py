@@ -72,7 +72,11 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
 
     def _plan(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:
         if request.HasField("rollback") == bool(request.wishes):
-            raise InvalidArgument("settings.request", "a change has wishes or a rollback", hint="give one of the two")
+            raise InvalidArgument(
+                "settings.request",
+                "a request must contain either setting changes or a rollback",
+                hint="specify exactly one of them",
+            )
         if request.wishes:
             return plan_edits(self._context, [self._edit(one) for one in request.wishes], snapshot)
         back = request.rollback
@@ -113,11 +117,11 @@ def consequences(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     for setting, wanted in proposal.unmoved():
         show = setting.kind.show
         yield (
-            f"{setting.name} stays {show(setting.of(proposal.after))}, because it is set; "
-            f"tier {tier_name(tier)} calls for {show(wanted.value)}."
+            f"{setting.name} remains {show(setting.of(proposal.after))} because it is set explicitly; tier "
+            f"{tier_name(tier)} would use {show(wanted.value)}."
         )
     for setting, why in proposal.silenced():
-        yield f"{setting.name} is set, and then has no effect: {why}."
+        yield f"{setting.name} is set but will have no effect: {why}."
     if tier is not TIER.of(proposal.before):
         yield from _storage(context, proposal)
 
@@ -142,13 +146,13 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     described = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
     described["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
     lines = [
-        f"New objects in {whose} are stored as {new}, no longer as {old}."
+        f"New objects in {whose} will be stored as {new} instead of {old}."
         for whose, (old, new) in described.items()
         if old != new
     ]
     if lines:
         yield from lines
-        yield "Stored objects stay as they are; `dwctl bucket set-profile BUCKET auto` converts them."
+        yield "Existing objects are not changed; run `dwctl bucket set-profile BUCKET auto` to convert them."
     else:
         yield f"With {domains}, every bucket keeps its profile."
 

@@ -18,12 +18,11 @@ from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
 from dwd.base.remarks import without_secrets
 
 AUDITED = frozenset(
-    """
-    access action after arguments block bucket buckets consistency content_type criticality depot device encryption
-    endpoint endpoints etag fingerprint hash holder hook id job keep key kind labels name named_key node nodes owner
-    pace places plan_hash prefix profile rack reason region regions relearn_without remove_devices remove_nodes role
-    rpo_guard s3_url schedule seen seen_etag strategy suffix tier types unset upload user value version voters zone
-    """.split()  # noqa: SIM905 - a list would take a line for each
+    "access action after arguments block bucket "  # noqa: SIM905 - a list would take a line for each  # stored text
+    "buckets consistency content_type criticality depot device encryption endpoint endpoints etag fingerprint hash "
+    "holder hook id job keep key kind labels name named_key node nodes owner pace places plan_hash prefix profile rack "
+    "reason region regions relearn_without remove_devices remove_nodes role rpo_guard s3_url schedule seen seen_etag "
+    "strategy suffix tier types unset upload user value version voters zone".split()
 )
 AUDITED_ARGUMENTS = frozenset(
     """
