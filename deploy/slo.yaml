@@ -1,12 +1,12 @@
-# Objectives in OpenSLO form, for `dwctl slo apply deploy/slo.yaml`. The file replaces all that was applied before.
-# An objective that has the name of one of the tier's (`dwctl slo list`) takes its place. The others stay.
+# Objectives in OpenSLO format, for `dwctl slo apply deploy/slo.yaml`. The file replaces all previously applied ones.
+# An objective overrides the tier's objective of the same name (`dwctl slo list`). The tier's other objectives remain.
 #
-#   indicator              metric            also takes      value, in seconds
+#   indicator              metric            extra fields    value, in seconds
 #   availability           ratioMetric       bucket
-#   latency                thresholdMetric   bucket, class   for a request; for each MiB of a large one
+#   latency                thresholdMetric   bucket, class   per request; per MiB for large requests
 #   exposure               ratioMetric       bucket
-#   replication-lag        thresholdMetric   bucket          age of the oldest change that a region lacks
-#   drill-rto, drill-rpo   either                            without one, each drill's own objective
+#   replication-lag        thresholdMetric   bucket          age of the oldest change not yet replicated
+#   drill-rto, drill-rpo   either                            optional; default: each drill's own objective
 apiVersion: openslo/v1
 kind: Service
 metadata: {name: dwd}
@@ -37,7 +37,7 @@ spec:
     metadata: {name: time-of-small-requests}
     spec:
       thresholdMetric:
-        # For one bucket alone: {indicator: latency, class: small, bucket: photos}
+        # For a single bucket: {indicator: latency, class: small, bucket: photos}
         metricSource: {type: dwd, spec: {indicator: latency, class: small}}
   timeWindow: [{duration: 30d, isRolling: true}]
   budgetingMethod: Occurrences

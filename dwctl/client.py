@@ -61,7 +61,7 @@ class AdminClient(Services):
             raise translate(error, changing=True, version=self.version) from error
         except KeyboardInterrupt:
             chosen_output().interrupted(
-                "the change may or may not have been made", "look whether it was, then try again"
+                "the change may or may not have been applied", "check whether it was applied before you retry"
             )
             raise
 
@@ -120,19 +120,21 @@ def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
             yield AdminClient(node.channel, node.address, context, node.version)
             return
     if too_old:
-        message = f"the nodes that answer run a release before {since} ({', '.join(too_old)})"
-        raise Unavailable("dwctl.only_earlier", message, hint="try again, or put a later node into the context")
+        message = f"all reachable nodes run a release older than {since} ({', '.join(too_old)})"
+        raise Unavailable(
+            "dwctl.only_earlier", message, hint="retry, or add a node with a newer release to the context"
+        )
     if left_behind:
         raise SafetyRefused(
             "dwctl.only_fenced",
-            f"the nodes that answer were left behind by a recovery ({', '.join(left_behind)})",
-            hint="what they hold is not what the cluster agreed on since: wipe them, and reach a survivor",
+            f"all reachable nodes were fenced by a quorum recovery ({', '.join(left_behind)})",
+            hint="their data is out of date: wipe them, and connect to a surviving node",
         )
     if identity is None:
         raise Unavailable(
             "dwctl.no_token_listener",
-            f"no node of this cluster takes tokens at {', '.join(addresses)}",
-            hint="use the address in `[listen] tokens` of a running node, and authority.pem from its identity_dir",
+            f"no node of this cluster accepts tokens at {', '.join(addresses)}",
+            hint="use the `[listen] tokens` address of a running node, and authority.pem from its identity_dir",
         )
     from dwctl.probe import explain
 
@@ -161,13 +163,19 @@ def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwE
     if broken_off and changing:
         return OutcomeUnknown(
             "dwctl.outcome_unknown",
-            f"the call broke off, the change may or may not have been made: {details}",
-            hint="look whether it was, then try again",
+            f"the request was interrupted; the change may or may not have been applied: {details}",
+            hint="check whether it was applied before you retry",
         )
     if status is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return DeadlineExceeded("dwctl.deadline", f"no answer in time: {details}", hint="see `dwctl cluster status`")
+        return DeadlineExceeded(
+            "dwctl.deadline", f"the request timed out: {details}", hint="see `dwctl cluster status`"
+        )
     if broken_off:
-        return Unavailable("dwctl.connection_lost", f"the node went away during the call: {details}", hint="try again")
+        return Unavailable(
+            "dwctl.connection_lost",
+            f"lost the connection to the node during the request: {details}",
+            hint="retry the command",
+        )
     if status is grpc.StatusCode.UNIMPLEMENTED:
         return unknown_call(version, details)
-    return DwError("dwctl.rpc_failed", f"{status.name}: {details}", hint="the daemon's log says more")
+    return DwError("dwctl.rpc_failed", f"{status.name}: {details}", hint="see the daemon's log for details")

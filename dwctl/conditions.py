@@ -36,7 +36,9 @@ def parse_condition(text: str) -> Look:
             *names, last = match.groups()
             with suppress(InvalidArgument):
                 return _bound(look, (*names, plain_duration(last) if "TIME" in form else last.lower()))
-    raise InvalidArgument("dwctl.condition", f"not a condition: {text[:80]!r}", hint=f"there are: {'  '.join(FORMS)}")
+    raise InvalidArgument(
+        "dwctl.condition", f"invalid condition: {text[:80]!r}", hint=f"use one of: {'  '.join(FORMS)}"
+    )
 
 
 def _bound(look: Callable[..., Seen], words: tuple[str, ...]) -> Look:
@@ -52,22 +54,24 @@ def _cluster(client: Client, wanted: str) -> Seen:
 def _node(client: Client, name: str, wanted: str) -> Seen:
     node = next((one for one in cluster_status(client).nodes if name in {one.name, one.id}), None)
     if node is None:  # it may be about to join
-        return Seen(holds=False, found="there is no such node")
+        return Seen(holds=False, found="node not found")
     return Seen(holds=wanted in {node.state, node.standing}, found=f"{node.state}, {node.standing}")
 
 
 def _heal(client: Client, _done: str) -> Seen:
     status = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if status.unknown_shards or status.uncounted_shards:
-        return Seen(holds=False, found="some shards are not counted yet")
+        return Seen(holds=False, found="some shards have not been counted yet")
     left = max(status.degraded + status.stranded, status.parked_count, sum(one.blocks for one in status.classes))
-    return Seen(holds=not left, found=f"{left} blocks are left")
+    return Seen(holds=not left, found=f"{left} blocks remaining")
 
 
 def _job(client: Client, name: str, wanted: str) -> Seen:
     job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=name))
     if job.over and wanted not in {"ended", job.state}:
-        raise DwError("dwctl.never", f"{name} has ended as {job.state}", hint=f"see `dwctl job show {name}`")
+        raise DwError(
+            "dwctl.never", f"{name} has already ended with state {job.state}", hint=f"see `dwctl job show {name}`"
+        )
     return Seen(holds=job.over, found=job.state)
 
 
@@ -75,14 +79,14 @@ def _region(client: Client, name: str, wanted: str) -> Seen:
     regions = client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest()).regions
     region = next((one for one in regions if one.name == name), None)
     if region is None:
-        raise NotFound("dwctl.no_such_region", f"there is no region {name}", hint="see `dwctl region list`")
+        raise NotFound("dwctl.no_such_region", f"region {name} not found", hint="see `dwctl region list`")
     return Seen(holds=wanted in {region.health, region.state}, found=f"{region.health}, {region.state}")
 
 
 def _lag(client: Client, limit: str) -> Seen:
     links = client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest()).links
     if not links:
-        return Seen(holds=False, found="this region sends to no other")
+        return Seen(holds=False, found="this region does not replicate to any other region")
     worst = max(links, key=lambda link: link.lag.seconds)
     holds = worst.lag.seconds < parse_duration(limit)
     return Seen(holds=holds, found=f"{worst.region} is {format_duration(worst.lag.seconds)} behind")
@@ -92,7 +96,7 @@ def _rpo(client: Client, name: str, limit: str) -> Seen:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     (policy,) = client.ask(client.backups.ListBackupPolicies, request).policies
     if not policy.HasField("rpo_seconds"):
-        return Seen(holds=False, found="there is no backup yet")
+        return Seen(holds=False, found="no backup exists yet")
     return Seen(holds=policy.rpo_seconds < parse_duration(limit), found=format_duration(policy.rpo_seconds))
 
 

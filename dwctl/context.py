@@ -73,9 +73,11 @@ def find_cluster(chosen: str | None) -> ClusterContext:
     if not wanted:
         raise NotFound(
             "context.none",
-            "no cluster is chosen",
-            hint="`dwctl context use DIR` takes the operator's directory that `dwd init` wrote; `dwctl dev up` makes a "
-            "cluster to try; `dwctl context list` shows what is known",
+            "no cluster is selected",
+            hint=(
+                "run `dwctl context use DIR` with the operator directory from `dwd init`, `dwctl dev up` to "
+                "create a test cluster, or `dwctl context list` to see the known contexts"
+            ),
         )
     return read_cluster(resolve(wanted))
 
@@ -92,8 +94,8 @@ def resolve(wanted: str) -> Path:
         return _target(named)
     raise NotFound(
         "context.not_found",
-        f"no cluster.json and no context at {wanted!r}",
-        hint="`dwctl context list` shows the contexts",
+        f"no context or cluster.json found at {wanted!r}",
+        hint="run `dwctl context list` to see the contexts",
     )
 
 
@@ -131,13 +133,13 @@ def read_cluster(path: Path) -> ClusterContext:
         raise NotFound(
             "context.unreadable",
             f"cannot read {path}: {error.strerror}",
-            hint="`dwctl context list` shows the contexts",
+            hint="run `dwctl context list` to see the contexts",
         ) from error
     except (ValueError, LookupError, TypeError, RecursionError) as error:
         raise InvalidArgument(
             "context.malformed",
-            f"{path} is not a cluster.json: {type(error).__name__} {error}",
-            hint="`dwd init` and `dwctl dev up` write such files",
+            f"{path} is not a valid cluster.json: {type(error).__name__} {error}",
+            hint="use a cluster.json created by `dwd init` or `dwctl dev up`",
         ) from error
 
 
@@ -180,8 +182,10 @@ def remember(name: str, cluster: Path) -> str:
     except OSError as error:
         raise DwError(
             "context.unwritable",
-            f"cannot write under {home}: {error.strerror}",
-            hint=f"set XDG_CONFIG_HOME to a directory of yours, or give --context or {CONTEXT_VARIABLE} each time",
+            f"cannot write to {home}: {error.strerror}",
+            hint=(
+                f"set XDG_CONFIG_HOME to a writable directory, or use --context or {CONTEXT_VARIABLE} with each command"
+            ),
         ) from error
     return name
 
@@ -244,6 +248,6 @@ def _target(file: Path) -> Path:
     except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
         raise InvalidArgument(
             "context.damaged",
-            f"{file} does not name a cluster",
-            hint="remove it, then `dwctl context use CLUSTER.JSON`",
+            f"{file} does not point to a cluster",
+            hint="delete the file, then run `dwctl context use CLUSTER.JSON`",
         ) from error

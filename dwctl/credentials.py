@@ -24,8 +24,8 @@ from dwd.base.user_files import read_keys
 if TYPE_CHECKING:
     from cryptography import x509
 
-ANEW = "have a new certificate made: `dwctl operator add NAME --out DIR` by an admin, or `dwd operator-issue` on a node"
-CLOCK = "if the time shown is wrong, set this machine's clock"
+ANEW = "get a new certificate: run `dwctl operator add NAME --out DIR` as an admin, or `dwd operator-issue` on a node"
+CLOCK = "if the time shown is wrong, correct this machine's clock"
 _IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
 
 
@@ -74,8 +74,8 @@ def read_credentials(context: ClusterContext) -> Credentials:
     if context.token is not None:
         raise InvalidArgument(
             "context.no_certificate",
-            "this context calls with a token and has no certificate",
-            hint="choose the context of an operator: `dwctl context list`",
+            "this context uses a token and has no certificate",
+            hint="switch to an operator's context; see `dwctl context list`",
         )
     authority_pem, certificate_pem = _read(context.authority), _read(context.certificate)
     key_pem = _read(context.key, private=True)
@@ -85,22 +85,22 @@ def read_credentials(context: ClusterContext) -> Credentials:
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
         raise Unauthenticated(
             "context.key_mismatch",
-            f"{context.key} is not the private key of the certificate in {context.certificate}",
-            hint=f"put back the two files that were made together, or {ANEW}",
+            f"the private key {context.key} does not match the certificate {context.certificate}",
+            hint=f"restore the matching key and certificate, or {ANEW}",
         )
     issuer = _issuer(certificate, authorities)
     cluster, name = identity_of(certificate, "operator") or ("", "")
     if issuer is None:
         raise Unauthenticated(
             "context.wrong_authority",
-            f"{context.certificate} was not issued by the authority in {context.authority}: it is of "
-            + (f"cluster {cluster}" if cluster and cluster not in _named(authorities) else "another authority"),
+            f"{context.certificate} was not issued by the CA in {context.authority}: it belongs to "
+            + (f"cluster {cluster}" if cluster and cluster not in _named(authorities) else "another CA"),
             hint=f"use the certificate that belongs to this context, or {ANEW}",
         )
     if not name:
         raise Unauthenticated(
             "context.not_an_operator",
-            f"{context.certificate} is no operator's certificate",
+            f"{context.certificate} is not an operator certificate",
             hint=f"use the certificate that belongs to this context, or {ANEW}",
         )
     return Credentials(
@@ -128,8 +128,8 @@ def read_token(path: Path) -> str:
     if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", word):
         raise InvalidArgument(
             "context.no_token",
-            "what was given is not the secret of a token",
-            hint="give `dwctl context login` the secret that `dwctl token create` showed",
+            "this is not a valid token secret",
+            hint="run `dwctl context login` with the secret that `dwctl token create` printed",
         )
     return word
 
@@ -148,7 +148,7 @@ def check_dates(credentials: Credentials, now_ms: int) -> None:
             "context.certificate_not_yet_valid",
             f"the certificate of operator {credentials.name} is not valid before {when(credentials.begins_unix_ms)}; "
             f"it is now {when(now_ms)}",
-            hint="set this machine's clock: it is probably behind",
+            hint="correct this machine's clock, which is probably behind",
         )
 
 
@@ -218,11 +218,11 @@ def _malformed(path: Path, content: bytes, what: str) -> DwError:
     if not content.strip():
         found = "is empty"
     elif b"-----BEGIN" in content and b"-----END" not in content:
-        found = f"is cut off: it holds the beginning of a {what}, not its end"
+        found = f"is truncated: the end of the {what} is missing"
     else:
-        found = f"holds no {what} in PEM that can be read"
+        found = f"contains no valid PEM {what}"
     return InvalidArgument(
-        "context.file_damaged", f"{path} {found}", hint=f"put back a copy of the file, or {ANEW}", path=str(path)
+        "context.file_damaged", f"{path} {found}", hint=f"restore the file from a copy, or {ANEW}", path=str(path)
     )
 
 
@@ -233,12 +233,12 @@ def _read(path: Path, *, private: bool = False) -> bytes:
         raise InvalidArgument(
             "context.file_missing",
             f"cannot read {path}: {error.strerror}",
-            hint="`dwctl context list` shows the contexts and where their files are; dwctl runs as who owns them",
+            hint="run `dwctl context list` to see where the files are, and run dwctl as the user who owns them",
         ) from error
     if mode & 0o077 and (private or b"PRIVATE KEY-----" in content):
         raise PermissionDenied(
             "context.key_readable",
-            f"{path} can be read by others (mode {mode & 0o777:o}): who reads it is this operator",
-            hint=f"chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
+            f"{path} is readable by other users (mode {mode & 511:o}), who could use it to act as this operator",
+            hint=f"run chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
         )
     return content

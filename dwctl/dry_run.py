@@ -41,7 +41,7 @@ def withhold(request: Message | Iterator[Message]) -> None:
     Raises InvalidArgument if --plan was given and this use of the verb has planned nothing.
     """
     if current().plan and not current().plan_matched:
-        raise InvalidArgument("dwctl.no_plan", "this is no job, so it has no plan", hint="leave --plan out")
+        raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")
     if current().dry_run:
         first = next(request) if isinstance(request, Iterator) else request
         raise Withheld(f"send {first.DESCRIPTOR.name}", _shown_fields(first))

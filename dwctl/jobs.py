@@ -26,10 +26,12 @@ from dwd.base.frozen import frozen
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
-DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the plan, and do nothing.")]
-WaitFlag = Annotated[bool, typer.Option("--wait/--no-wait", help="Follow the job to its end, or print its id at once.")]
-ForceFlag = Annotated[bool, typer.Option("--force", help="Go on despite a safety check, where it allows that.")]
-PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds of rest for each second of work; 0 for none.")]
+DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the plan without running it.")]
+WaitFlag = Annotated[
+    bool, typer.Option("--wait/--no-wait", help="Wait for the job to finish, or print its ID and return.")
+]
+ForceFlag = Annotated[bool, typer.Option("--force", help="Override the safety checks that can be overridden.")]
+PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds to pause per second of work; 0 for no pause.")]
 More = Callable[[str], Mapping[str, object]]
 """Returns further fields for the JSON of a job that is done."""
 WATCH_SECONDS = 15.0
@@ -89,7 +91,7 @@ def run_job(
         return None
     for line in plan_lines(plan):
         (sink if flags.yes else sink.for_question()).note(line)
-    confirm(f"{kind}: go on?", yes=flags.yes, name=destroys)
+    confirm(f"{kind}: continue?", yes=flags.yes, name=destroys)
     job = _start(client, request, agreed or (None if flags.yes else agreed_to(plan)), sink, wait=flags.wait)
     ended = follow_job(client, sink, job)
     return concluded(ended, sink, more)
@@ -144,7 +146,7 @@ def _named_plan(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
 
 def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
     sink.value(as_document(plan), "\n".join(plan_lines(plan)))
-    sink.note(f"dry run: nothing was changed; the plan's hash is {plan.hash[:HASH_CHARS_SHOWN]}")
+    sink.note(f"dry run: nothing was changed; the plan hash is {plan.hash[:HASH_CHARS_SHOWN]}")
 
 
 def _start(
@@ -161,15 +163,15 @@ def _start(
     if started.other_operator:
         raise Conflict(
             "job.started_by_other",
-            f"{started.other_operator} has started the same already, as {job}; no second job was started",
+            f"{started.other_operator} has already started the same job as {job}; no second job was started",
             hint=f"see `dwctl job watch {job}`",
             job=job,
         )
     if started.existed:
-        sink.note(f"{job} is at it already")
+        sink.note(f"{job} is already running")
     if not wait:
         sink.value(as_document(started), job)
-        sink.note(f"it goes on by itself; see `dwctl job watch {job}`")
+        sink.note(f"the job runs in the background; see `dwctl job watch {job}`")
         raise typer.Exit
     return job
 
@@ -182,10 +184,14 @@ def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
             for last in states(client, job, show):
                 show(Seen(job=last))
     except KeyboardInterrupt:
-        sink.interrupted(f"{job} goes on", f"see `dwctl job watch {job}`, end it by `dwctl job cancel {job}`", job=job)
+        sink.interrupted(
+            f"{job} is still running",
+            f"follow it with `dwctl job watch {job}`, or cancel it with `dwctl job cancel {job}`",
+            job=job,
+        )
         raise
     if last is None or not last.over:
-        raise _not_over(job, f"{job} is not over yet")
+        raise _not_over(job, f"{job} has not finished yet")
     return last
 
 
@@ -230,13 +236,13 @@ def states(client: Client, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
             if last is not None and last.over:
                 return
             if time.monotonic() >= deadline and not trouble:
-                raise _not_over(job, f"{job} is not over yet, and goes on")
+                raise _not_over(job, f"{job} has not finished yet and is still running")
             if not trouble:
                 continue
             if client.cluster is None or time.monotonic() >= min(deadline, heard + SILENT_SECONDS_MAX):
-                raise _not_over(job, f"no node says how {job} is: {trouble}")
+                raise _not_over(job, f"cannot get the status of {job} from any node: {trouble}")
             if last is not None:
-                show(Seen(job=last, trouble=f"asking other nodes: {trouble}"))
+                show(Seen(job=last, trouble=f"trying other nodes: {trouble}"))
             time.sleep(AGAIN_SECONDS)
             others.close()
             try:

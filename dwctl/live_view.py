@@ -76,6 +76,6 @@ def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[
                 last = found
                 live.update(draw(last, console.height - 1), refresh=True)
             elif last is not None:
-                notice = Text(f"not up to date, trying other nodes: {found.message}", style="bold red")
+                notice = Text(f"out of date, trying other nodes: {found.message}", style="bold red")
                 notice.truncate(console.width, overflow="ellipsis")
                 live.update(Group(notice, draw(last, console.height - 2)), refresh=True)

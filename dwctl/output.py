@@ -272,15 +272,15 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
     if not can_ask():
         raise SafetyRefused(
             "dwctl.nobody_to_ask",
-            f'nothing was done: "{question}" is asked first, and there is no terminal to ask at',
-            hint="say --yes; --dry-run shows what would be done",
+            f'nothing was changed: "{question}" needs confirmation, but there is no terminal',
+            hint="pass --yes to confirm, or --dry-run to see what would be done",
         )
     try:
-        tell(f"{question}\nType {visible(name)} to go on: " if name else f"{question} [y/N] ")
+        tell(f"{question}\nType {visible(name)} to continue: " if name else f"{question} [y/N] ")
         answer = sys.stdin.readline().strip()
     except KeyboardInterrupt:
-        tell("\nnothing was done\n")
+        tell("\nnothing was changed\n")
         raise
     if not (answer in {name, visible(name)} if name else answer.lower() in {"y", "yes"}):
         wanted = f"type {name}" if name else "answer y"
-        raise SafetyRefused("dwctl.not_confirmed", "nothing was done", hint=f"{wanted}, or say --yes")
+        raise SafetyRefused("dwctl.not_confirmed", "nothing was changed", hint=f"{wanted}, or pass --yes")

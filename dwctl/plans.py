@@ -68,8 +68,8 @@ def read_agreed(given: str) -> Agreed:
             return Agreed(hash=plan["hash"], lines=_binding(plan["lines"], plan["warnings"], plan["steps"]))
     raise InvalidArgument(
         "dwctl.not_a_plan",
-        f"{given[:80]!r} is neither the hash of a plan nor a file that holds one",
-        hint="--dry-run prints the hash, and `--dry-run --json > FILE` writes the file",
+        f"{given[:80]!r} is neither a plan hash nor a plan file",
+        hint="use --dry-run to print the hash, or `--dry-run --json > FILE` to write the file",
     )
 
 
@@ -81,14 +81,14 @@ def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> C
     else:
         details = [f"- {line}" for line in agreed.lines if line not in lines]
         details += [f"+ {line}" for line in lines if line not in agreed.lines]
-        details = details or ["it reads the same, but its arguments or details differ"]
+        details = details or ["the text is the same, but the arguments or details differ"]
     with suppress(DwError):
         live = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(limit=JOBS_NAMED_MAX)).jobs
         details += [f"running: {job.job} {job.kind}, started by {job.asked_by}" for job in live]
     return Conflict(
         "job.plan_changed",
         "\n  ".join(["the plan has changed since it was shown, so nothing was started:", *details]),
-        hint="look at it anew with --dry-run, then start it",
+        hint="review the new plan with --dry-run, then start it",
         hash=now.hash,
     )
 

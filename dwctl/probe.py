@@ -26,8 +26,8 @@ ADDRESSES_MAX = 8
 STEP_SECONDS = 1.5
 """The deadline of each step of one probe: resolving, connecting, the handshake, the first bytes, plain HTTP."""
 RUNNING = (
-    "see whether the daemons run: `dwctl dev status` or `systemctl status dwd`; if the nodes have other addresses now: "
-    "`dwctl context find HOST:PORT`"
+    "check that the daemons are running: `dwctl dev status` or `systemctl status dwd`; if the node addresses "
+    "have changed, run `dwctl context find HOST:PORT`"
 )
 
 
@@ -68,9 +68,9 @@ def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
     try:
         connected = _connect(address)
     except TimeoutError:
-        return _silent(address, "does not answer")
+        return _silent(address, "does not respond")
     except OSError as error:
-        verb = "cannot be resolved" if isinstance(error, socket.gaierror) else "refuses"
+        verb = "cannot be resolved" if isinstance(error, socket.gaierror) else "is unreachable"
         return _silent(address, f"{verb}: {error.strerror or error}")
     theirs: bytes | None = None
     try:
@@ -80,13 +80,13 @@ def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
             if wrong is None and not spoken.recv(1):  # Python 3.11.2 raises nothing at such an end
                 wrong = _refusal(address, ConnectionError(), ours)
     except TimeoutError:
-        return _silent(address, "takes connections and says nothing")
+        return _silent(address, "accepts connections but does not respond")
     except OSError as error:
         if theirs is not None:
             return _refusal(address, error, ours)
         why = getattr(error, "reason", None) or error.strerror
-        return _not_grpc(address) or _silent(address, f"breaks off: {why}")
-    return wrong or _silent(address, "answers now, and broke off the call: it may be starting, or have too much to do")
+        return _not_grpc(address) or _silent(address, f"closed the connection: {why}")
+    return wrong or _silent(address, "responds now, but dropped the request: it may be starting or overloaded")
 
 
 def _silent(address: str, finding: str) -> ProbeResult:
@@ -113,26 +113,28 @@ def _judge(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult
         return ProbeResult(
             address=address,
             trouble=Trouble.NOT_GRPC,
-            finding="is TLS, with a certificate that is no dwd node's",
+            finding="uses TLS, but not with a dwd node certificate",
             hint=_WRONG_PORT,
         )
     cluster = identity[0]
     if cluster != ours.cluster_id or not is_issued_by(certificate, ours.authority):
-        other = f"cluster {cluster}" if cluster != ours.cluster_id else "an authority that this context does not trust"
+        other = f"cluster {cluster}" if cluster != ours.cluster_id else "a CA that this context does not trust"
         return ProbeResult(
             address=address,
             trouble=Trouble.OTHER_CLUSTER,
-            finding=f"is a node of {other}; the context and its certificate are of cluster {ours.cluster_id}",
-            hint="choose the context of the cluster you mean (`dwctl context list`), or correct the address in it; "
-            "after the cluster was given a new authority: `dwctl context trust FILE`, with authority.pem from the "
-            "identity_dir of one of its nodes",
+            finding=f"belongs to {other}; this context and its certificate belong to cluster {ours.cluster_id}",
+            hint=(
+                "switch to the correct context (`dwctl context list`), or fix the address in this one; if the "
+                "cluster has a new CA, run `dwctl context trust FILE` with authority.pem from the identity_dir of "
+                "one of its nodes"
+            ),
         )
     now, begins, ends = now_unix_ms(), certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begins.timestamp() * 1000:
-        finding = f"shows a certificate that is not valid before {when(int(begins.timestamp() * 1000))}"
-        hint = "set this machine's clock: it is probably behind"
+        finding = f"has a certificate that is not valid before {when(int(begins.timestamp() * 1000))}"
+        hint = "correct this machine's clock, which is probably behind"
     elif now >= ends.timestamp() * 1000:
-        finding = f"shows a certificate that expired at {when(int(ends.timestamp() * 1000))}"
+        finding = f"has a certificate that expired at {when(int(ends.timestamp() * 1000))}"
         hint = f"see the node's log and `dwd recover-identity`; {CLOCK}"
     else:
         return None
@@ -148,15 +150,15 @@ def _refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
     return ProbeResult(
         address=address,
         trouble=Trouble.REFUSES_US,
-        finding=f"ends the connection when it sees the certificate of operator {ours.name}{alert}, which is valid here "
-        f"until {when(ours.ends_unix_ms)}: it trusts another authority, or its clock is another",
-        hint=f"compare the node's clock with this machine's ({when(now_unix_ms())}); if both are right, {ANEW}",
+        finding=(
+            f"rejects the certificate of operator {ours.name}{alert}, which is valid until "
+            f"{when(ours.ends_unix_ms)}: the node trusts another CA, or its clock differs"
+        ),
+        hint=f"compare the node's clock with this machine's ({when(now_unix_ms())}); if both are correct, {ANEW}",
     )
 
 
-_WRONG_PORT = (
-    "gRPC has a port of its own (7400 unless set), beside S3 and admin HTTP: `dwctl context find HOST:PORT` takes it"
-)
+_WRONG_PORT = "use the gRPC port (7400 by default), not the S3 or admin HTTP port: run `dwctl context find HOST:PORT`"
 
 
 def _not_grpc(address: str) -> ProbeResult | None:
@@ -171,7 +173,7 @@ def _not_grpc(address: str) -> ProbeResult | None:
     return ProbeResult(
         address=address,
         trouble=Trouble.NOT_GRPC,
-        finding="is an HTTP server without TLS, no gRPC port",
+        finding="is a plain HTTP server, not a gRPC port",
         hint=_WRONG_PORT,
     )
 
@@ -180,25 +182,31 @@ def _report(found: Iterable[ProbeResult]) -> DwError:
     by_worst = sorted(found, key=lambda finding: finding.trouble)
     reasons = "".join(f"\n  {one.address} {one.finding}" for one in by_worst)
     if not by_worst:
-        return InvalidArgument("context.no_nodes", "the context names no node", hint="`dwctl context list` shows them")
+        return InvalidArgument(
+            "context.no_nodes", "the context has no node addresses", hint="run `dwctl context list` to see the contexts"
+        )
     worst = by_worst[0]
     match worst.trouble:
         case Trouble.OTHER_CLUSTER:
-            return Unauthenticated("dwctl.other_cluster", f"nobody of this cluster answers:{reasons}", hint=worst.hint)
+            return Unauthenticated(
+                "dwctl.other_cluster", f"no node of this cluster is reachable:{reasons}", hint=worst.hint
+            )
         case Trouble.REFUSES_US:
             return Unauthenticated("dwctl.refused_by_node", f"no node accepts this operator:{reasons}", hint=worst.hint)
         case Trouble.THEIR_DATES:
-            return Unauthenticated("dwctl.node_dates", f"no node can be trusted now:{reasons}", hint=worst.hint)
+            return Unauthenticated(
+                "dwctl.node_dates", f"no node has a certificate that is valid now:{reasons}", hint=worst.hint
+            )
         case Trouble.NOT_GRPC:
-            return InvalidArgument("dwctl.wrong_port", f"no node answers:{reasons}", hint=worst.hint)
+            return InvalidArgument("dwctl.wrong_port", f"no node is reachable:{reasons}", hint=worst.hint)
         case Trouble.NO_ANSWER:
-            return Unavailable("dwctl.no_node_answers", f"no node answers:{reasons}", hint=worst.hint)
+            return Unavailable("dwctl.no_node_answers", f"no node is reachable:{reasons}", hint=worst.hint)
 
 
 def _connect(address: str) -> socket.socket:
     host, _, port = address.rpartition(":")
     if not port.isdecimal():
-        raise OSError(f"not an address: {address!r}")
+        raise OSError(f"invalid address: {address!r}")
     *others, last = _resolve(host.strip("[]"))
     for one in others:
         with suppress(OSError):
@@ -214,13 +222,13 @@ def _resolve(host: str) -> list[str]:
         try:
             answer.set_result([str(one[4][0]) for one in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
         except (OSError, ValueError) as error:
-            answer.set_exception(socket.gaierror(0, getattr(error, "strerror", "this is no host name")))
+            answer.set_exception(socket.gaierror(0, getattr(error, "strerror", "invalid host name")))
 
     threading.Thread(target=ask, daemon=True).start()
     try:
         return answer.result(STEP_SECONDS)[:ADDRESSES_MAX]
     except TimeoutError:
-        raise socket.gaierror(0, "the name server does not answer") from None
+        raise socket.gaierror(0, "the name server is not responding") from None
 
 
 def _private(path: str, flags: int) -> int:

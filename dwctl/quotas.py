@@ -15,15 +15,15 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import lifecycle_pb2
 
-HolderArgument = Annotated[str, typer.Argument(help="Whose quota it is.")]
+HolderArgument = Annotated[str, typer.Argument(help="Name of the bucket or user.")]
 BytesOption = Annotated[
-    str, typer.Option("--bytes", help="The most bytes, like 500GiB, all versions counted, unfinished uploads not.")
+    str, typer.Option("--bytes", help="Size limit, like 500GiB. Counts all versions, but not incomplete uploads.")
 ]
-ObjectsOption = Annotated[int, typer.Option("--objects", min=0, help="The most objects, all versions counted.")]
+ObjectsOption = Annotated[int, typer.Option("--objects", min=0, help="Maximum number of objects. Counts all versions.")]
 AllRegionsFlag = Annotated[
-    bool, typer.Option("--all-regions", help="The quota of the federation, which counts each object once.")
+    bool, typer.Option("--all-regions", help="Use the federation-wide quota, which counts each object once.")
 ]
-NoneFlag = Annotated[bool, typer.Option("--none", help="Take the quota back.")]
+NoneFlag = Annotated[bool, typer.Option("--none", help="Remove the quota.")]
 
 
 def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> None:
@@ -41,7 +41,7 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
     ) -> None:
         """Show the quota, or set it where anything is said. What is not said has no limit."""
         if none and (size or objects):
-            raise InvalidArgument("quota.arguments", "a quota is set, or taken back")
+            raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
         if none or size or objects:
             request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
@@ -56,10 +56,10 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
                 client.lifecycle.ShowQuota,
                 client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
             )
-        scope = "over all regions" if all_regions else "in this cluster"
+        scope = "across all regions" if all_regions else "in this cluster"
         sink.value(as_document(found), f"{holder} {name} {scope}: {quota_words(found)}")
         if found.uncounted_buckets:
-            sink.note(f"buckets that are not counted, because their regions do not answer: {found.uncounted_buckets}")
+            sink.note(f"buckets not counted because their regions are unreachable: {found.uncounted_buckets}")
 
 
 def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:

@@ -14,10 +14,13 @@ def mismatch(theirs: str) -> str:
     if not _numbers(theirs) or _numbers(theirs)[:2] == _numbers(VERSION)[:2]:
         return ""
     if _numbers(theirs) > _numbers(VERSION):
-        return f"warning: dwctl {VERSION} is older than the node (dwd {theirs}) and may not show all; upgrade dwctl"
+        return (
+            f"warning: dwctl {VERSION} is older than the node (dwd {theirs}), so output may be incomplete; "
+            "upgrade dwctl"
+        )
     if current().upgrading:
         return ""
-    return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may refuse or ignore what is new"
+    return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may reject or ignore new features"
 
 
 def unknown_call(theirs: str, details: str) -> VersionRefused:
@@ -25,14 +28,14 @@ def unknown_call(theirs: str, details: str) -> VersionRefused:
     if _numbers(theirs) > _numbers(VERSION):
         return VersionRefused(
             "dwctl.later_daemon",
-            f"dwctl {VERSION} is older than the node that answers (dwd {theirs}), which no longer has this: {details}",
+            f"dwctl {VERSION} is older than the node (dwd {theirs}), which no longer supports this request: {details}",
             hint=f"install dwctl {theirs}",
         )
     release = f" ({theirs}; dwctl is {VERSION})" if theirs not in {"", VERSION} else ""
     return VersionRefused(
         "dwctl.earlier_daemon",
-        f"the node that answers runs an earlier dwd{release}, which does not know this: {details}",
-        hint="put a node of this version first in the context, or upgrade that one: `dwctl cluster status`",
+        f"the node runs an older dwd{release}, which does not support this request: {details}",
+        hint="put a node of this version first in the context, or upgrade the node; see `dwctl cluster status`",
     )
 
 

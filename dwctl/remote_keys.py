@@ -19,11 +19,15 @@ def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsK
     """The keys that the options name; without any, those of the environment. Raises InvalidArgument, NotFound."""
     if access_key and not secret_file:
         raise InvalidArgument(
-            "remote.secret", "where is the secret of that access key?", hint="--secret-file FILE, or - for stdin"
+            "remote.secret",
+            "the secret of the access key is missing",
+            hint="pass --secret-file FILE, or - for standard input",
         )
     if secret_file is not None:
         if not access_key or profile:
-            raise InvalidArgument("remote.keys", "--secret-file goes with --access-key, and not with --profile")
+            raise InvalidArgument(
+                "remote.keys", "--secret-file requires --access-key, and cannot be used with --profile"
+            )
         secret = read_option_secret(
             "--secret-file", secret_file, code="remote.secret_file", code_if_empty="remote.keys"
         )
@@ -34,9 +38,11 @@ def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsK
     if found is None:
         raise InvalidArgument(
             "remote.keys",
-            "no keys were given",
-            hint="--profile NAME, --access-key ID with --secret-file FILE, or AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY in the environment",
+            "no credentials were specified",
+            hint=(
+                "pass --profile NAME, or --access-key ID with --secret-file FILE, or set AWS_ACCESS_KEY_ID and "
+                "AWS_SECRET_ACCESS_KEY"
+            ),
         )
     return found
 
@@ -62,13 +68,15 @@ def read_option_secret(option: str, file: str | None, *, code: str, code_if_empt
     if file is None:
         return ""
     if not file:
-        raise InvalidArgument(code_if_empty, f"{option} is empty", hint="name a file; is a shell variable unset?")
+        raise InvalidArgument(
+            code_if_empty, f"{option} is empty", hint="specify a file; check for an unset shell variable"
+        )
     try:
         return read_keys(file, required=True).decode().strip() if pem else read_secret(file)
     except OSError as error:
-        hint = f"{option} takes the name of a file that holds the secret, or - for standard input"
+        hint = f"pass {option} a file that contains the secret, or - for standard input"
         if error.errno == errno.ENODATA:
             raise InvalidArgument(
-                code_if_empty, f"the file of {option} holds no secret: {error.strerror}", hint=hint
+                code_if_empty, f"the {option} file contains no valid secret: {error.strerror}", hint=hint
             ) from None
-        raise NotFound(code, f"the file of {option} cannot be read: {error.strerror}", hint=hint) from None
+        raise NotFound(code, f"cannot read the {option} file: {error.strerror}", hint=hint) from None

@@ -72,7 +72,7 @@ def certificate_request(key: bytes) -> bytes:
 
     private = load_pem_private_key(key, password=None)
     if not isinstance(private, ec.EllipticCurvePrivateKey):
-        raise DwError("context.key_kind", "the operator's key is not one of the curve P-256", hint="make a new one")
+        raise DwError("context.key_kind", "the operator's key is not a P-256 key", hint="create a new key")
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "dwctl")])
     made = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(private, hashes.SHA256())
     return made.public_bytes(Encoding.PEM)
@@ -83,7 +83,9 @@ def _write(path: Path, content: bytes) -> None:
         write_whole(path, content.decode(), mode=0o600)
     except OSError as error:
         raise StorageFailed(
-            "context.unwritable", f"cannot write {path}: {error.strerror}", hint="run dwctl as who owns the directory"
+            "context.unwritable",
+            f"cannot write {path}: {error.strerror}",
+            hint="run dwctl as the owner of the directory",
         ) from error
 
 

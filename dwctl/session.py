@@ -26,15 +26,13 @@ Client: TypeAlias = "AdminClient"
 JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
 ContextOption = Annotated[
     str | None,
-    typer.Option(
-        "--context", help="A context name or a cluster.json; default: $DWCTL_CLUSTER, then the current context."
-    ),
+    typer.Option("--context", help="Context name or cluster.json; default: $DWCTL_CLUSTER, then the current context."),
 ]
-YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 as_document = documents.as_document
 GROUP_MAX = (1 << 64) - 1
-GroupArgument = Annotated[int, typer.Argument(min=0, max=GROUP_MAX, help="The group; 0 is control.")]
-RegionArgument = Annotated[str, typer.Argument(help="The region's name, like eu.")]
+GroupArgument = Annotated[int, typer.Argument(min=0, max=GROUP_MAX, help="Group number; 0 is the control group.")]
+RegionArgument = Annotated[str, typer.Argument(help="Region name, like eu.")]
 STATUS_SECONDS = 10.0
 """For a status: the node that is asked asks all others, and waits for each a few seconds at most."""
 

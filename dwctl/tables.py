@@ -185,7 +185,7 @@ def when(unix_ms: int) -> str:
 
 def revoked(what: str) -> str:
     """Adds what a revocation cannot reach."""
-    return f"{what}\na cut-off node accepts it for reads that need no quorum, until it reconnects"
+    return f"{what}\na disconnected node still accepts it for reads that need no quorum, until it reconnects"
 
 
 def _cells(found: Table) -> list[list[str]]:

@@ -47,8 +47,8 @@ def trust_file(context: ClusterContext, file: Path) -> int:
     except ValueError as error:
         raise InvalidArgument(
             "context.no_authority",
-            f"{file} holds no certificates in PEM",
-            hint="take authority.pem from the identity_dir of a node",
+            f"{file} contains no PEM certificates",
+            hint="use authority.pem from the identity_dir of a node",
         ) from error
     return merged.count(b"-----BEGIN CERTIFICATE-----")
 

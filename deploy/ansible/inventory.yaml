@@ -1,4 +1,4 @@
-# An example: three machines in three zones, each with two disks. roles/dwd/meta/argument_specs.yaml explains the variables.
+# Example: three machines in three zones, each with two disks. See roles/dwd/meta/argument_specs.yaml for the variables.
 dwd:
   hosts:
     n1: { ansible_host: 10.0.0.1, dwd_zone: z1 }

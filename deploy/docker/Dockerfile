@@ -1,10 +1,10 @@
-# dwd and dwctl in one image, without compilers or pip, run by a user without rights on a root that may be read-only.
+# dwd and dwctl in one image, without compilers or pip. Runs as an unprivileged user, and supports a read-only root.
 #   make image                      (docs/how-to/containers.md)
-# BASE is any Debian with Python 3.11 or newer as `python`. Name it by its digest to build the same image again.
+# BASE is any Debian with Python 3.11 or newer as `python`. Pin it by digest for a reproducible build.
 ARG BASE=docker.io/library/python:3.13-slim
 
 FROM $BASE AS system
-# Reports in PDF need these fonts for keys and names in other scripts. The styles that they never use are removed.
+# PDF reports need these fonts for keys and names in non-Latin scripts. Unused styles are removed.
 RUN apt-get update -qq \
  && apt-get install -y -qq --no-install-recommends fonts-noto-core fonts-noto-cjk fonts-symbola \
  && find /usr/share/fonts -type f \( -name '*Bold*' -o -name '*Italic*' -o -name 'NotoSerifCJK*' \) -delete \
@@ -15,7 +15,7 @@ WORKDIR /src
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ONLY_BINARY=:all:
 COPY requirements.lock pyproject.toml ./
 COPY tools/lock.py tools/
-# Everything with its hash checked; then what the daemon needs of it, once more, for the image.
+# Install all dependencies with hash checks, then install only the runtime dependencies for the image.
 RUN python -m venv /build && /build/bin/pip install --quiet --no-compile --require-hashes -r requirements.lock \
  && /build/bin/python tools/lock.py --runtime >/runtime.lock \
  && python -m venv --without-pip /opt/dwd \
@@ -30,7 +30,7 @@ COPY tools/release/sbom.py ./
 RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 
 FROM system
-# The base comes without the compiled form of Python's own library, and a read-only root could never keep it.
+# The base image has no bytecode for the standard library, and Python cannot cache it on a read-only root.
 RUN groupadd --gid 7400 dwd \
  && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
  && install -d -o dwd -g dwd -m 0700 /var/lib/dwd /operator /tokens \
@@ -52,7 +52,7 @@ LABEL org.opencontainers.image.title=dwd \
       org.opencontainers.image.version=$RELEASE \
       org.opencontainers.image.revision=$REVISION
 ENV PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-# By number, so that Kubernetes can tell that it is not root.
+# Numeric, so that Kubernetes can verify that the user is not root.
 USER 7400:7400
 WORKDIR /var/lib/dwd
 VOLUME /var/lib/dwd

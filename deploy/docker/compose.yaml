@@ -1,8 +1,8 @@
-# Six nodes on one machine: to try dwd, or as a pattern for one node a machine.
+# Six nodes on one machine. Use this to try dwd, or as a template for one node per machine.
 #   docker compose -f deploy/docker/compose.yaml up --build --detach --wait
 #   docker compose -f deploy/docker/compose.yaml exec n1 dwctl cluster status
 #   docker compose -f deploy/docker/compose.yaml exec n1 cat /operator/s3.json      # the first S3 key
-# S3 answers on localhost:7481 ... 7486.
+# S3 is served on localhost:7481 ... 7486.
 # With four cores or more for each node, add DWD_GATEWAY_WORKERS below (see docs/how-to/serve-s3.md#use-more-cores).
 # Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md#back-up-a-cluster).
 
@@ -38,7 +38,7 @@ services:
     volumes: ["n1:/var/lib/dwd", "operator:/operator"]
     ports: ["127.0.0.1:7481:7480"]
 
-  # Makes a join token for each of the others, then ends.
+  # Creates a join token for each of the other nodes, then exits.
   invite:
     <<: *node
     command: [invite, n2, n3, n4, n5, n6]
@@ -94,5 +94,5 @@ volumes:
   n4:
   n5:
   n6:
-  operator: # the operator's certificate and the first S3 key: for n1 and the inviter only
+  operator: # the operator's certificate and the first S3 key: only for n1 and the invite service
   tokens:

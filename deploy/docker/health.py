@@ -1,7 +1,7 @@
 #!/opt/dwd/bin/python -IS
-"""The image's health check: exits with 0 once the node in this container has started, and says why not otherwise.
+"""Health check of the image. Exits 0 once the node in this container has started, and otherwise prints the reason.
 
-It runs every few seconds, so it imports nothing of dwd.
+It runs every few seconds, so it imports nothing from dwd.
 """
 
 import os
@@ -22,7 +22,7 @@ def setting(section: str, key: str) -> str:
 
 
 def connection() -> HTTPConnection:
-    address = setting("listen", "admin") or "127.0.0.1:7490"  # Linux takes a wildcard for this machine
+    address = setting("listen", "admin") or "127.0.0.1:7490"  # Linux treats a wildcard as this machine
     if not setting("tls", "admin_certificate"):
         return HTTPConnection(address, timeout=SECONDS)
     anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -38,7 +38,7 @@ def main() -> None:
         if answer.status != 200:
             sys.exit(answer.read(2_000).decode(errors="replace"))
     except (OSError, HTTPException, ValueError) as error:
-        sys.exit(f"the daemon does not answer: {error}")
+        sys.exit(f"the daemon is not responding: {error}")
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
 #!/bin/sh
-# The image's entry point. It becomes a node once, then runs. Its arguments say how it becomes one:
+# Entry point of the image. It sets up the node on the first start, then runs the daemon. Arguments:
 #   first                 create the cluster
-#   join                  take this node's token from /tokens, waiting for it
-#   invite NAME...        (not a node) make the tokens of the others, once
-# Anything else is run as it is, like `dwd check-config` or `dwctl status`.
+#   join                  wait for this node's token in /tokens, and join the cluster
+#   invite NAME...        (not a node) create the join tokens of the other nodes, once
+# Any other arguments are run as a command, like `dwd check-config` or `dwctl status`.
 set -eu
 
 config=/etc/dwd/dwd.toml

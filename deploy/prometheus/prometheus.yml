@@ -1,9 +1,9 @@
-# A sample configuration of Prometheus for dwd. The dashboards and the rules need three labels on every target:
-#   cluster      the cluster's name; each region of a federation is a cluster with a name of its own
-#   dwd_region   the region that the cluster is in (on a metric, `region` names another region)
+# Sample Prometheus configuration for dwd. The dashboards and the rules need three labels on every target:
+#   cluster      the cluster's name; each region of a federation is a cluster with its own name
+#   dwd_region   the region that the cluster is in (on a metric, `region` is a remote region)
 #   node         the node's name
-# A target is the node's admin address. If that listens with TLS, add `scheme: https` and a `tls_config`.
-# A node serves its metrics by bucket to another machine only with `[rest] public_bucket_metrics`.
+# A target is the node's admin address. If it uses TLS, add `scheme: https` and a `tls_config`.
+# A node serves its per-bucket metrics to other machines only with `[rest] public_bucket_metrics`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Fails a lost region over, and prints what that cost as JSON. Exits 0 without a change while the region lives.
+"""Fails over a lost region, and prints the RTO and RPO as JSON. Exits 0 without changes if the region is up.
 
-usage: fail_over_if_lost.py REGION OTHER [PATIENCE]      OTHER is the name of a dwctl context too
+usage: fail_over_if_lost.py REGION OTHER [PATIENCE]      OTHER must also be the name of a dwctl context
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ NOT_IN_TIME = 1
 
 
 def dwctl(context: str, *words: str) -> Any:
-    """Returns what a command printed. Raises CalledProcessError with its exit code."""
+    """Returns the JSON output of a command. Raises CalledProcessError with its exit code."""
     command = ["dwctl", *words, "--context", context, "--json"]
     return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
 
 
 def holds(context: str, condition: str, within: str = "0s") -> bool:
-    """Tells "it does not hold" from "nobody answers": only the first is a reason to act."""
+    """Returns whether the condition is true. Raises if no node responds, because that is no reason to act."""
     try:
         dwctl(context, "wait", condition, "--timeout", within)
     except subprocess.CalledProcessError as error:
@@ -34,8 +34,8 @@ def holds(context: str, condition: str, within: str = "0s") -> bool:
 def main(region: str, other: str, patience: str = "2m") -> None:
     if holds(other, f"region/{region}=fenced") or holds(other, f"region/{region}=healthy", patience):
         return
-    if holds(other, f"region/{region}=unhealthy"):  # and not merely degraded, or out of this region's sight
-        dwctl(other, "failover", "region", region, "--to", other, "--unplanned", "--reason", "it is lost", "--yes")
+    if holds(other, f"region/{region}=unhealthy"):  # not just degraded, or unreachable only from here
+        dwctl(other, "failover", "region", region, "--to", other, "--unplanned", "--reason", "region lost", "--yes")
         record = dwctl(other, "failover", "history")["failovers"][0]
         print(json.dumps({name: record[name] for name in ("rto_seconds", "rpo_seconds", "changes_at_risk")}))
 

@@ -1,20 +1,20 @@
 #!/bin/sh
 # Moves the clients of a region away, runs a command, and moves them back.
-# Both regions are names of dwctl contexts too. If the command fails, the clients stay where they are safe.
+# Both regions must also be names of dwctl contexts. If the command fails, the clients stay in the other region.
 set -eu
 [ $# -ge 3 ] || { echo "usage: $0 REGION OTHER COMMAND..." >&2; exit 2; }
 region=$1 other=$2
 shift 2
 
-# Writes are refused until the other region has them all, so begin when little is under way.
+# New writes are rejected until the other region has caught up, so start when the lag is low.
 dwctl wait "region/$other=healthy" 'lag<5s' --timeout 5m --context "$region"
 
 code=0
 dwctl failover region "$region" --to "$other" --reason maintenance --yes --context "$region" || code=$?
 case $code in
   0) ;;
-  4) echo "a safety check refused; nothing was changed" >&2; exit 4 ;;
-  *) echo "see 'dwctl job list --all' before you try again" >&2; exit "$code" ;;
+  4) echo "a safety check failed; nothing was changed" >&2; exit 4 ;;
+  *) echo "see 'dwctl job list --all' before you retry" >&2; exit "$code" ;;
 esac
 
 "$@"

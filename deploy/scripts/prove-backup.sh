@@ -1,6 +1,6 @@
 #!/bin/sh
-# Takes a backup, restores it into a scratch cluster, and files the signed report outside the cluster.
-# It prints only what went wrong, so that cron sends mail only then.
+# Takes a backup, restores it into a scratch cluster, and saves the signed report outside the cluster.
+# Prints only errors, so that cron sends mail only on failure.
 set -eu
 [ $# -eq 3 ] || { echo "usage: $0 REPOSITORY POLICY REPORTS" >&2; exit 2; }
 repository=$1 policy=$2 report=$3/$(date -u +%Y-%m-%dT%H%M%SZ)

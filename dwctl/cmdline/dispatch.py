@@ -52,9 +52,9 @@ def _usage_hint(name: str, command: Any) -> str:
     """Returns a hint. Only read-only verbs get an example, because people paste hints."""
     see = f"see `{name} --help`"
     if not is_verb(command):
-        return f"options follow the verb; {see}"
+        return f"put options after the command; {see}"
     examples = page_of(name, command).examples if effects.only_reads(name.removeprefix("dwctl ")) else ()
-    return f"write it like `{examples[0]}`, or {see}" if examples else see
+    return f"use it like `{examples[0]}`, or {see}" if examples else see
 
 
 def _print_help(name: str, command: Any) -> None:
@@ -80,7 +80,7 @@ def _unknown(load: Load, found: tree.Found) -> InvalidArgument:
     name = " ".join(("dwctl", *found.path))
     commands = [words for words, _ in tree.commands(tree.built(load(found.path[0] if found.path else "")))]
     meant = " or ".join(f"`dwctl {one}`" for one in suggestions(found.path, found.rest, commands))
-    hint = f"did you mean {meant}?" if meant else f"`{name} --help` shows what there is"
+    hint = f"did you mean {meant}?" if meant else f"run `{name} --help` to list the commands"
     if not meant and found.rest[1:] and " ".join(found.path) in tree.IMPLIED:
-        hint = f'put the text into quotes, as in {name} "{found.rest[0][:40]} ..."'
+        hint = f'put the text in quotes, for example {name} "{found.rest[0][:40]} ..."'
     return InvalidArgument("dwctl.usage", f"{name} has no command {found.rest[0][:40]!r}", hint=hint)

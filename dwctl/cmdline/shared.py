@@ -43,16 +43,19 @@ class Format(StrEnum):
 
 def _declared(
     shared_dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Say what would be done, and change nothing.")
+        bool, typer.Option("--dry-run", help="Show what would be done without changing anything.")
     ] = False,
     shared_plan: Annotated[
-        str | None, typer.Option("--plan", metavar="HASH|FILE", help="Start only this plan of --dry-run; else exit 8.")
+        str | None,
+        typer.Option(
+            "--plan", metavar="HASH|FILE", help="Start only if the plan matches this --dry-run plan; otherwise exit 8."
+        ),
     ] = None,
     shared_timeout: Annotated[
-        str, typer.Option("--timeout", metavar="TIME", help="Stop waiting after so long, like 10m, and exit 6.")
+        str, typer.Option("--timeout", metavar="TIME", help="Stop waiting after this duration, like 10m, and exit 6.")
     ] = "",
-    shared_output: Annotated[Format | None, typer.Option("--output", help="Print in this format.")] = None,
-    shared_quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only names, ids and errors.")] = False,
+    shared_output: Annotated[Format | None, typer.Option("--output", help="Output format.")] = None,
+    shared_quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only names, IDs and errors.")] = False,
 ) -> None:
     """Declares the shared options the way that typer reads them."""
 
@@ -73,7 +76,9 @@ def equip(verb: str, command: Any) -> None:
     def run(**given: Any) -> None:
         shared = {name.removeprefix(PREFIX): given.pop(name) for name in list(given) if name.startswith(PREFIX)}
         if (given | shared).get("plan") == "":  # it would agree to any plan
-            raise InvalidArgument("dwctl.usage", "--plan is empty", hint="name a plan; is a shell variable unset?")
+            raise InvalidArgument(
+                "dwctl.usage", "--plan is empty", hint="specify a plan; check for an unset shell variable"
+            )
         invocation = _invocation(verb, shared, as_json=given.get("as_json", False))
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
@@ -86,7 +91,7 @@ def equip(verb: str, command: Any) -> None:
                     callback(**given)
             except Withheld as withheld:
                 sink.value(withheld.document(), "\n".join(withheld.lines()))
-                sink.note("dry run: nothing was changed, and it was not checked whether this would succeed")
+                sink.note("dry run: nothing was changed; the command was not validated and may still fail")
             except DwError as error:
                 sink.error(error)
                 raise typer.Exit(exit_code(error)) from error
@@ -102,8 +107,8 @@ def refusing_bad_values(verb: str, values: Iterable[object]) -> Iterator[None]:
     except UnicodeError as error:  # the name of a file may be any bytes, so this cannot be checked in advance
         if (word := next(filter(_SURROGATE.search, _words(values)), None)) is None:
             raise
-        hint = "names and keys are UTF-8; check the locale"
-        raise InvalidArgument("dwctl.usage", f"{word[:40]!a} is not UTF-8", hint=hint) from error
+        hint = "names and keys must be UTF-8; check the locale"
+        raise InvalidArgument("dwctl.usage", f"{word[:40]!a} is not valid UTF-8", hint=hint) from error
     except ValueError as error:
         if not str(error).startswith(_OUT_OF_RANGE):
             raise
@@ -134,8 +139,8 @@ def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocati
     if shared.get("output"):
         chosen.add(Form.CSV if raw_csv else Form(shared["output"]))
     if len(chosen) > 1:
-        message = f"{' and '.join(sorted(chosen))} do not go together"
-        raise InvalidArgument("dwctl.usage", message, hint="say only one of --json, --output and --quiet")
+        message = f"{' and '.join(sorted(chosen))} cannot be used together"
+        raise InvalidArgument("dwctl.usage", message, hint="pass only one of --json, --output and --quiet")
     return Invocation(
         form=chosen.pop() if chosen else Form.PEOPLE,
         raw_csv=raw_csv,

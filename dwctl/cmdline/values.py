@@ -37,7 +37,7 @@ Values = Iterable[tuple[str, str]]
 LEVEL_DEFAULT = 1
 """On text and JSON level 3 saves little more, at half the speed (docs/adr/0010)."""
 LEVEL_MAX = 19
-CompressionOption = Annotated[str, typer.Option(help="Compress what is stored: off, zstd, or zstd:LEVEL (1 to 19).")]
+CompressionOption = Annotated[str, typer.Option(help="Compression of stored data: off, zstd, or zstd:LEVEL (1 to 19).")]
 
 
 def _nodes(client: AdminClient) -> Values:
@@ -159,7 +159,7 @@ def parse_compression(text: str) -> int:
     if name == "zstd" and number is not None and 1 <= number <= LEVEL_MAX:
         return number
     raise InvalidArgument(
-        "dwctl.compression", f"not a compression: {text[:32]!r}", hint=f"off, zstd, or zstd:1 to zstd:{LEVEL_MAX}"
+        "dwctl.compression", f"invalid compression: {text[:32]!r}", hint=f"use off, zstd, or zstd:1 to zstd:{LEVEL_MAX}"
     )
 
 

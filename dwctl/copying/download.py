@@ -182,7 +182,7 @@ def _lock(file: BinaryIO, parent: int, name: str) -> None:
         held = os.fstat(file.fileno())
         if held.st_nlink == 1 and os.path.samestat(held, os.stat(name, dir_fd=parent, follow_symlinks=False)):
             return
-    raise Conflict("dwctl.file_busy", "another copy is writing this file")
+    raise Conflict("dwctl.file_busy", "another copy command is writing this file")
 
 
 def _permissions(parent: int, name: str) -> int | None:
@@ -200,9 +200,9 @@ def _permit(file: BinaryIO, mode: int | None, *, also: int = 0) -> None:
 
 def _listed(item: Item) -> Listed:
     if item.listed is None:
-        raise InvariantViolation("an object is downloaded that was not listed")
+        raise InvariantViolation("downloading an object that was not listed")
     return item.listed
 
 
 def _damaged() -> Corrupt:
-    return Corrupt("dwctl.transfer_damaged", "its bytes do not fit its etag")
+    return Corrupt("dwctl.transfer_damaged", "the downloaded data does not match the ETag")

@@ -62,8 +62,8 @@ class CopyProgress:
             if error.errno in _DISK_FULL:
                 raise StorageFailed(
                     "dwctl.cannot_write",
-                    f"{name!r} cannot be written: {reason(error)}",
-                    hint="make room, then give the same command again",
+                    f"cannot write {name!r}: {reason(error)}",
+                    hint="free some disk space, then run the same command again",
                 ) from error
             self.count_failed(name, reason(error))
         except _OF_ONE_FILE as error:
@@ -76,7 +76,7 @@ class CopyProgress:
         return DwError(
             "dwctl.copy_incomplete",
             f"{self.failed:,} could not be copied{named}",
-            hint="mend the cause and give the same command again: it copies only what is missing",
+            hint="fix the cause and run the same command again; it copies only what is missing",
             failed=self.failed,
         )
 

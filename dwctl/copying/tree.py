@@ -105,14 +105,14 @@ def names_of(path: str) -> list[str]:
     """Splits a path. Raises InvalidArgument unless it names one place below the root, which no other path names."""
     names = path.split("/")
     if "\0" in path or any(name in {"", ".", ".."} for name in names):
-        raise InvalidArgument("dwctl.unsafe_key", "a path cannot hold `..`, `.` or an empty name")
+        raise InvalidArgument("dwctl.unsafe_key", "a path cannot contain `..`, `.` or an empty name")
     return names
 
 
 def partial_name(name: str) -> str:
     """Returns the name under which a file is written until it is whole. Raises InvalidArgument for such a name."""
     if _PARTIAL.fullmatch(name):
-        raise InvalidArgument("dwctl.unsafe_key", "that name is kept for partial files")
+        raise InvalidArgument("dwctl.unsafe_key", "this name is reserved for partial files")
     return f".dwctl-{hashlib.sha256(os.fsencode(name)).hexdigest()[:16]}.part"
 
 
@@ -121,14 +121,14 @@ def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
     descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o666, dir_fd=parent)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
-        raise OSError(errno.EINVAL, "something other than a regular file is in its place")
+        raise OSError(errno.EINVAL, "the path is not a regular file")
     return os.fdopen(descriptor, "rb") if flags == os.O_RDONLY else os.fdopen(descriptor, "r+b")
 
 
 def reason(error: OSError) -> str:
     """Returns what went wrong, in words for operators."""
     if error.errno in {errno.ELOOP, errno.ENOTDIR}:
-        return "a symbolic link or a file is in its way"
+        return "a symbolic link or a file blocks the path"
     return error.strerror or str(error)
 
 

@@ -158,7 +158,7 @@ class Source:
     def require_unchanged(self) -> None:
         now = os.fstat(self.file.fileno())
         if (now.st_size, now.st_mtime_ns) != (self.item.size, self._modified):
-            raise Conflict("dwctl.file_changed", "the file changed while it was copied")
+            raise Conflict("dwctl.file_changed", "the file changed during the copy")
 
 
 class Stored(Protocol):
@@ -205,15 +205,15 @@ class Sending:
 
 def _require_same(etag: str, sent: str) -> None:
     if etag != sent:
-        raise Corrupt("dwctl.transfer_damaged", "the cluster stored other bytes than were sent")
+        raise Corrupt("dwctl.transfer_damaged", "the stored data does not match the data that was sent")
 
 
 def _no_key(key: str) -> str:
     """Returns why a name cannot be a key, or nothing."""
     try:
-        return f"a key has at most {KEY_BYTES_MAX:,} bytes" if len(key.encode()) > KEY_BYTES_MAX else ""
+        return f"the key is longer than {KEY_BYTES_MAX:,} bytes" if len(key.encode()) > KEY_BYTES_MAX else ""
     except UnicodeEncodeError:
-        return "its name is not UTF-8"
+        return "the file name is not valid UTF-8"
 
 
 def _content_type(item: Item) -> str:

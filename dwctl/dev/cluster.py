@@ -66,13 +66,13 @@ def up(
     if folder.plan.exists():
         plan = load_plan(folder)
         if len(plan.nodes) != nodes:
-            report(f"{folder.root} holds a cluster of {len(plan.nodes)} nodes: going on with it")
+            report(f"using the existing cluster of {len(plan.nodes)} nodes in {folder.root}")
     else:
         plan = make_plan(
             folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones, supervision=supervision
         )
     if sql and not all(node.sql for node in plan.nodes):
-        processes.require_down(folder, "without the door for PostgreSQL")
+        processes.require_down(folder, "without the PostgreSQL listener")
         plan = open_sql(folder, plan)
     bring_up(folder, plan, report, command, founding)
     remember(folder.root.resolve().name, folder.cluster)
@@ -189,7 +189,7 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
         if processes.live_pid(folder, node.name) is None:
             text = processes.log_tail(folder, node.name)
             raise Unavailable(
-                "dev.daemon_ended", f"{node.name} ended while starting:\n{text}", hint=f"see {folder.log(node.name)}"
+                "dev.daemon_ended", f"{node.name} exited during startup:\n{text}", hint=f"see {folder.log(node.name)}"
             )
 
 
@@ -246,7 +246,7 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
         if not missing:
             return
     raise Unavailable(
-        "dev.not_settled", f"the cluster runs but has not settled: {missing}", hint="see `dwctl cluster status`"
+        "dev.not_settled", f"the cluster is running but not stable yet: {missing}", hint="see `dwctl cluster status`"
     )
 
 
@@ -271,7 +271,11 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
 def unplaced(layout: layout_pb2.LayoutView) -> str:
     """Says how many devices the next automatic layout is still to take in; empty when there are none."""
     waiting = sum(device.state == "waiting" for device in layout.devices)
-    return f"the layout: it lacks {waiting} of {len(layout.devices)} devices" if waiting and layout.automatic else ""
+    return (
+        f"the layout: {waiting} of {len(layout.devices)} devices are not included yet"
+        if waiting and layout.automatic
+        else ""
+    )
 
 
 def views(folder: DevFolder, plan: Plan, *, probe: bool = True) -> list[NodeView]:
@@ -360,7 +364,7 @@ def read_key(folder: DevFolder) -> dict[str, str]:
     except OSError as error:
         raise NotFound("dev.no_credentials", f"no access key in {path}", hint="run `dwctl dev up` again") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise InvalidArgument("dev.credentials_damaged", f"{path} cannot be read", hint="restore it") from error
+        raise InvalidArgument("dev.credentials_damaged", f"cannot read {path}", hint="restore the file") from error
 
 
 def select(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
@@ -368,4 +372,6 @@ def select(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
     for position, node in enumerate(plan.nodes, 1):
         if wanted and wanted in {node.name, str(position), node_id(folder, node.name)}:
             return node
-    raise NotFound("dev.no_such_node", f"no node {wanted!r}", hint="one of " + ", ".join(n.name for n in plan.nodes))
+    raise NotFound(
+        "dev.no_such_node", f"node {wanted!r} not found", hint="use one of " + ", ".join(n.name for n in plan.nodes)
+    )

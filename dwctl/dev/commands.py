@@ -36,13 +36,11 @@ from dwd.base.units import counted
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(link_commands.app)
 NodeArgument = Annotated[
-    str, typer.Argument(help="A node: its name (n2), id, or number. In a federation: a region (us), or us/n2.")
+    str, typer.Argument(help="Node name (n2), ID or number. In a federation: a region (us), or us/n2.")
 ]
-NodesOption = Annotated[int, typer.Option(min=1, max=NODES_MAX, help="How many daemons.")]
-ProfileOption = Annotated[str, typer.Option(help="Default profile of buckets: auto, rs-4-2, replica-3 ...")]
-ShardsOption = Annotated[
-    int, typer.Option(min=1, max=1024, help="Groups that object metadata begins spread over; of a new cluster.")
-]
+NodesOption = Annotated[int, typer.Option(min=1, max=NODES_MAX, help="Number of daemons.")]
+ProfileOption = Annotated[str, typer.Option(help="Default bucket profile: auto, rs-4-2, replica-3 ...")]
+ShardsOption = Annotated[int, typer.Option(min=1, max=1024, help="Initial number of metadata shards of a new cluster.")]
 DEFAULT_DIR = Path("data")
 
 
@@ -57,8 +55,8 @@ def alone(folder: DevFolder) -> Iterator[None]:
     except BlockingIOError as error:
         raise Busy(
             "dev.locked",
-            f"another dwctl dev works on {folder.root}",
-            hint="wait for it; `dwctl dev down` ends a `dwctl dev run`",
+            f"another dwctl dev command is using {folder.root}",
+            hint="wait for it to finish; to stop `dwctl dev run`, run `dwctl dev down`",
         ) from error
     finally:
         os.close(descriptor)
@@ -69,27 +67,27 @@ def up(
     sink: Output,
     *,
     nodes: Annotated[
-        int | None, typer.Option(min=1, max=NODES_MAX, help="How many daemons; default: 6, or 3 in each region.")
+        int | None, typer.Option(min=1, max=NODES_MAX, help="Number of daemons; default: 6, or 3 per region.")
     ] = None,
-    regions: Annotated[str, typer.Option(help="The regions of a federation: names (eu,us,ap), or how many.")] = "1",
-    witness: Annotated[str, typer.Option(help="The one of the regions that votes and stores no objects.")] = "",
+    regions: Annotated[str, typer.Option(help="Regions of a federation: names (eu,us,ap), or a number.")] = "1",
+    witness: Annotated[str, typer.Option(help="Witness region, which votes but stores no objects.")] = "",
     profile: ProfileOption = "auto",
     shards: ShardsOption = 1,
-    devices: Annotated[int, typer.Option(min=1, max=16, help="Devices of each node.")] = 1,
-    zones: Annotated[int, typer.Option(min=0, help="Zones of a new cluster; default: one for each node.")] = 0,
-    directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
-    tls: Annotated[bool, typer.Option("--tls", help="Serve S3 over TLS too, on the same ports, from now on.")] = False,
-    sql: Annotated[bool, typer.Option("--sql", help="Let clients of PostgreSQL connect, from now on.")] = False,
-    slots: Annotated[Path | None, typer.Option(help="Run a new cluster under supervisors, from these slots.")] = None,
-    release: Annotated[str, typer.Option(help="The slot that founds it; default: the oldest.")] = "",
-    from_backup: Annotated[str, typer.Option(help="Restore this repository, and return once that is proven.")] = "",
-    identity: Annotated[str, typer.Option(help="The identity file that opens the repository.")] = "",
+    devices: Annotated[int, typer.Option(min=1, max=16, help="Number of devices per node.")] = 1,
+    zones: Annotated[int, typer.Option(min=0, help="Number of zones of a new cluster; default: one per node.")] = 0,
+    directory: Annotated[Path, typer.Option("--dir", help="Cluster directory.")] = DEFAULT_DIR,
+    tls: Annotated[bool, typer.Option("--tls", help="Also serve S3 over TLS on the same ports from now on.")] = False,
+    sql: Annotated[bool, typer.Option("--sql", help="Accept PostgreSQL clients from now on.")] = False,
+    slots: Annotated[Path | None, typer.Option(help="Run a new cluster under supervisors from these slots.")] = None,
+    release: Annotated[str, typer.Option(help="Release that creates the cluster; default: the oldest slot.")] = "",
+    from_backup: Annotated[str, typer.Option(help="Restore this repository and wait for verification.")] = "",
+    identity: Annotated[str, typer.Option(help="Identity file that decrypts the repository.")] = "",
     at: AtOption = "",
     backup: BackupOption = "",
-    policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
-    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
+    policy: Annotated[str, typer.Option(help="Use only backups of this policy.")] = "",
+    drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
 ) -> None:
-    """Start a cluster or a federation, or bring back one that was stopped. Returns once S3 answers on every node."""
+    """Start a new or stopped development cluster or federation. Waits until every node serves S3."""
     names = region_names(regions, witness)
     _check_zones(zones, nodes or 6, federation=bool(names))
     folder = DevFolder(root=directory)
@@ -133,12 +131,12 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         for name, member in document.get("regions", {}).items()
     )
     return (
-        f"{counted(len(document['nodes']), 'node')} {'serves' if len(document['nodes']) == 1 else 'serve'}\n"
+        f"{counted(len(document['nodes']), 'node')} running\n"
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         f"{trust}{_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
-        f"stop it with: dwctl dev down --dir {shell_word(folder.root)}"
+        f"to stop: dwctl dev down --dir {shell_word(folder.root)}"
     )
 
 
@@ -152,30 +150,34 @@ def _psql_line(document: dict[str, Any]) -> str:
 
 def _check_federation(*, tls: bool, sql: bool) -> None:
     if tls:
-        raise InvalidArgument("dev.bad_tls", "a federation serves plain S3 only", hint="leave --tls out")
+        raise InvalidArgument("dev.bad_tls", "a development federation does not support S3 over TLS", hint="omit --tls")
     if sql:
-        raise InvalidArgument("dev.bad_sql", "--sql is for a single cluster", hint="use `dwctl sql` here")
+        raise InvalidArgument("dev.bad_sql", "--sql works only with a single cluster", hint="use `dwctl sql` instead")
 
 
 def _check_zones(zones: int, nodes: int, *, federation: bool) -> None:
     if zones > nodes or (zones and federation):
-        why = "in a federation every node is a zone" if federation else f"{nodes} nodes do not fill {zones} zones"
-        raise InvalidArgument("dev.bad_zones", why, hint="leave --zones out, or give one cluster more --nodes")
+        why = (
+            "in a federation, each node has its own zone"
+            if federation
+            else f"{nodes} nodes are too few for {zones} zones"
+        )
+        raise InvalidArgument("dev.bad_zones", why, hint="omit --zones, or use a single cluster with more --nodes")
 
 
 @app.command(epilog="Example: dwctl dev run --dir data")
 def run(
     nodes: NodesOption = 6,
     profile: ProfileOption = "auto",
-    directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
+    directory: Annotated[Path, typer.Option("--dir", help="Cluster directory.")] = DEFAULT_DIR,
 ) -> None:
     """Run a cluster in the foreground with a live view; Ctrl-C stops it and keeps the data."""
     folder, sink = DevFolder(root=directory), Output()
     if folder.federation.exists():
         raise InvalidArgument(
             "dev.is_federation",
-            f"{folder.root} holds a federation",
-            hint=f"`dwctl dev up --dir {shell_word(folder.root)}` starts it",
+            f"{folder.root} contains a federation",
+            hint=f"start it with `dwctl dev up --dir {shell_word(folder.root)}`",
         )
     with alone(folder), interruptible():
         try:
@@ -204,7 +206,7 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
 
 @app.command(epilog="Example: dwctl dev status --dir data")
 def status(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Show the daemons: pid, state, whether they serve."""
+    """Show the PID, state and readiness of each daemon."""
     folder = folder_of(directory, context)
     found = [
         (f"{region}/{view.node.name}" if region else view.node.name, view)
@@ -236,7 +238,7 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
     )
     sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in found]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
-        sink.note(f"the relay between the regions does not run: dwctl dev up --dir {shell_word(folder.root)}")
+        sink.note(f"the relay between the regions is not running; run: dwctl dev up --dir {shell_word(folder.root)}")
 
 
 app.command(epilog=environment.EXAMPLES)(environment.env)
@@ -244,7 +246,7 @@ app.command(epilog=environment.EXAMPLES)(environment.env)
 
 @app.command(epilog="Example: dwctl dev down --dir data")
 def down(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Stop every daemon; the data stays. Does nothing where nothing runs."""
+    """Stop all daemons and keep the data. Does nothing if none is running."""
     folder = folder_of(directory, context)
     names, killed = stop_all(folder)
     remark = f" ({', '.join(killed)} had to be killed)" if killed else ""
@@ -254,7 +256,7 @@ def down(sink: Output, directory: DirOption = None, context: ContextOption = Non
 
 @app.command(epilog="Example: dwctl dev kill n2")
 def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
-    """End a daemon with SIGKILL, as a crash would."""
+    """Kill a daemon with SIGKILL to simulate a crash."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGKILL)
     processes.wait_gone(chosen.folder, chosen.names, processes.STOP_SECONDS)
@@ -263,7 +265,7 @@ def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context:
 
 @app.command(epilog="Example: dwctl dev stop n2")
 def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Stop a daemon in good order."""
+    """Stop a daemon gracefully."""
     chosen = choose(folder_of(directory, context), node)
     processes.stop(chosen.folder, chosen.names)
     _done(sink, chosen, "stopped")
@@ -271,7 +273,7 @@ def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context:
 
 @app.command(epilog="Example: dwctl dev start n2")
 def start(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Start a daemon and wait until it serves."""
+    """Start a daemon and wait until it is ready."""
     chosen = choose(folder_of(directory, context), node)
     for name in chosen.names:
         processes.start(chosen.folder, name)
@@ -282,7 +284,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
 
 @app.command(epilog="Example: dwctl dev pause n2")
 def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Freeze a daemon with SIGSTOP: it keeps its connections and says nothing."""
+    """Pause a daemon with SIGSTOP. Its connections stay open, but it does not respond."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGSTOP)
     _done(sink, chosen, "paused")
@@ -290,7 +292,7 @@ def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context
 
 @app.command(epilog="Example: dwctl dev resume n2")
 def resume(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Wake a paused daemon."""
+    """Resume a paused daemon."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGCONT)
     _done(sink, chosen, "resumed")
@@ -300,18 +302,16 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
     """Returns what --slots and --release ask for. Raises InvalidArgument, NotFound, Conflict."""
     if slots is None:
         if release:
-            raise InvalidArgument("dev.bad_release", "--release names a slot", hint="give --slots too")
+            raise InvalidArgument("dev.bad_release", "--release requires --slots", hint="pass --slots too")
         return None
     directory, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
     if not installed or (release and Release.parse(release) not in installed):
         hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
-        raise NotFound("dev.no_slot", f"{slots} holds no slot {release}".rstrip(), hint=hint)
+        raise NotFound("dev.no_slot", f"{slots} contains no slot {release}".rstrip(), hint=hint)
     for place in clusters_of(folder).values():
         if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(directory)):
-            hint = "leave --slots out, or give another --dir"
-            raise Conflict(
-                "dev.other_slots", f"{folder.root} holds a cluster that does not run from {slots}", hint=hint
-            )
+            hint = "omit --slots, or pass another --dir"
+            raise Conflict("dev.other_slots", f"the cluster in {folder.root} does not run from {slots}", hint=hint)
     return Supervision(slots=str(directory), release=release or str(installed[0]))
 
 
@@ -323,7 +323,9 @@ def founding_options(
     if not options:
         return []
     if federation or folder.federation.exists():
-        raise InvalidArgument("dev.is_federation", "a backup restores one cluster", hint="leave out --regions")
+        raise InvalidArgument(
+            "dev.is_federation", "a backup can only be restored into a single cluster", hint="omit --regions"
+        )
     return [*options, f"--wait-for-nodes={len(load_plan(folder).nodes) if folder.plan.exists() else nodes}"]
 
 
@@ -333,13 +335,13 @@ def restored_lines(document: Mapping[str, Any]) -> str:
         return ""
     notes = "".join(f"  note        {note}\n" for note in found["notes"])
     notes += "".join(f"  to do       {task}\n" for task in found.get("remaining", ()))
-    return f"  restored    the state of {found['recovered']}; versions proven: {found['proof']['proven']}\n{notes}"
+    return f"  restored    state as of {found['recovered']}; versions verified: {found['proof']['proven']}\n{notes}"
 
 
 def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
     """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
     with connected(read_cluster(folder.cluster)) as client:
-        report("waiting for the restore to begin")
+        report("waiting for the restore to start")
         job, member = _begun(client, folder), ""
         for state in states(client, job, lambda _: None):
             if state.over:
@@ -375,7 +377,7 @@ def _begun(client: Client, folder: DevFolder) -> str:
             if job.asked_by == "init":
                 return str(job.job)
         if not ordered:
-            message = f"{folder.root} holds a cluster that was not made from a backup"
+            message = f"the cluster in {folder.root} was not created from a backup"
             raise AlreadyExists("dev.not_new", message, hint="choose another --dir, or use `dwctl restore`")
         time.sleep(SETTLE_POLL_SECONDS)
-    raise Unavailable("dev.restore_waits", "the restore has not begun", hint="see dr.founding in `dwctl worker list`")
+    raise Unavailable("dev.restore_waits", "the restore has not started", hint="see dr.founding in `dwctl worker list`")

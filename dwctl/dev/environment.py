@@ -35,11 +35,13 @@ class Reader(StrEnum):
 
 def env(
     sink: Output,
-    reader: Annotated[Reader, typer.Option("--for", help="Who is to read it.")] = Reader.SHELL,
+    reader: Annotated[Reader, typer.Option("--for", help="Client to print the settings for.")] = Reader.SHELL,
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Print what a shell, psql or an S3 client needs to use the development cluster. It holds the secret key."""
+    """Print the settings that a shell, psql or an S3 client needs for the development cluster. The output includes the
+    secret key.
+    """
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
     facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
     if sink.as_json:
@@ -60,8 +62,8 @@ def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
     except (OSError, ValueError, LookupError, TypeError) as error:
         raise InvalidArgument(
             "dev.no_key",
-            f"{chosen} is not of a development cluster, so it names no S3 key",
-            hint="`dwctl dev up` makes such a cluster; `dwctl key create USER` makes a key for any other",
+            f"{chosen} is not a development cluster, so it has no stored S3 key",
+            hint="run `dwctl dev up` to create a development cluster, or `dwctl key create USER` to create a key",
         ) from error
 
 

@@ -30,7 +30,7 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
     known = folder.federation.exists()
     plan = load_federation(folder) if known else plan_federation(folder, spec)
     if known:
-        report(f"{folder.root} holds a federation of {', '.join(plan.regions)}: going on with it")
+        report(f"using the existing federation of {', '.join(plan.regions)} in {folder.root}")
     start_relay(folder)
 
     def start(name: str) -> None:
@@ -107,7 +107,7 @@ def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
 def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -> None:
     first, *others = plan.regions
     founder = folder.region(first)
-    _reach(founder, "founding the federation", partial(_found, founder), report)
+    _reach(founder, "creating the federation", partial(_found, founder), report)
     for name in others:
         place = folder.region(name)
         _reach(place, "joining", partial(_join, founder, place, witness=name == plan.witness), report)

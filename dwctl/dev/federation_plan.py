@@ -53,7 +53,7 @@ class FederationPlan:
         """Returns the region's name, which may be given in capitals. Raises NotFound."""
         if wanted.lower() not in self.regions:
             raise NotFound(
-                "dev.no_such_region", f"no region {wanted!r}", hint=f"the regions are {', '.join(self.regions)}"
+                "dev.no_such_region", f"region {wanted!r} not found", hint=f"use one of {', '.join(self.regions)}"
             )
         return wanted.lower()
 
@@ -68,11 +68,11 @@ def region_names(text: str, witness: str) -> tuple[str, ...]:
     if not 2 <= len(set(names)) == len(names) <= REGIONS_MAX or not all(map(_NAME.fullmatch, names)):
         raise InvalidArgument(
             "dev.bad_regions",
-            f"a federation has 2 to {REGIONS_MAX} regions, with different names of small letters, digits and hyphens",
+            f"a federation needs 2 to {REGIONS_MAX} regions with unique names of lowercase letters, digits and hyphens",
             hint=hint,
         )
     if witness and witness not in names:
-        raise InvalidArgument("dev.bad_witness", f"the witness {witness!r} is not among the regions", hint=hint)
+        raise InvalidArgument("dev.bad_witness", f"the witness {witness!r} is not one of the regions", hint=hint)
     return tuple(sorted(names, key=lambda name: name == witness))
 
 
@@ -87,14 +87,15 @@ def load_federation(folder: DevFolder) -> FederationPlan:
         raise NotFound(
             "dev.no_federation",
             f"no development federation in {folder.root}",
-            hint="`dwctl dev up --regions eu,us --dir DIR` makes one",
+            hint="create one with `dwctl dev up --regions eu,us --dir DIR`",
         ) from error
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidArgument(
             "dev.plan_damaged",
-            f"{folder.federation} cannot be read",
-            hint=f"`dwctl dev down --dir {shell_word(folder.root)}` still stops its daemons; "
-            "then use another directory",
+            f"cannot read {folder.federation}",
+            hint=(
+                f"stop its daemons with `dwctl dev down --dir {shell_word(folder.root)}`, then use another directory"
+            ),
         ) from error
 
 
@@ -109,7 +110,7 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
     """Chooses all ports at once and writes the plans. Raises InvalidArgument where a cluster is in the way."""
     taken = [folder.plan, *(folder.region(name).operator for name in spec.regions)]
     if found := next((path for path in taken if path.exists()), None):
-        raise InvalidArgument("dev.is_cluster", f"{found.parent} holds a cluster already", hint="give another --dir")
+        raise InvalidArgument("dev.is_cluster", f"{found.parent} already contains a cluster", hint="pass another --dir")
     count = len(spec.regions)
     ports = iter(free_ports(count * spec.nodes * (LISTENERS + count - 1) + 1, supervised=spec.supervision is not None))
     plan = FederationPlan(regions=spec.regions, witness=spec.witness, relay_port=next(ports))

@@ -154,14 +154,15 @@ def load_plan(folder: DevFolder) -> Plan:
         raise NotFound(
             "dev.no_cluster",
             f"no development cluster in {folder.root}",
-            hint="`dwctl dev up --dir DIR` makes one; for any other cluster see `dwctl cluster status`",
+            hint="create one with `dwctl dev up --dir DIR`; for other clusters, use `dwctl cluster status`",
         ) from error
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidArgument(
             "dev.plan_damaged",
-            f"{folder.plan} cannot be read: {type(error).__name__} {error}",
-            hint=f"`dwctl dev down --dir {shell_word(folder.root)}` still stops its daemons; "
-            "then use another directory",
+            f"cannot read {folder.plan}: {type(error).__name__} {error}",
+            hint=(
+                f"stop its daemons with `dwctl dev down --dir {shell_word(folder.root)}`, then use another directory"
+            ),
         ) from error
 
 
@@ -253,7 +254,7 @@ def free_ports(count: int, *, supervised: bool = False) -> list[int]:
         raise Busy(
             "dev.no_ports",
             f"fewer than {count} free ports between {ports[0]} and {ports[-1]}",
-            hint="stop something, or make a smaller cluster",
+            hint="free some ports, or create a smaller cluster",
         )
     return found
 
@@ -275,7 +276,9 @@ def _port_range() -> range:
         return PORTS
     first, _, last = wanted.partition("-")
     if not (first.isdecimal() and last.isdecimal() and 0 < int(first) <= int(last) < 1 << 16):
-        raise InvalidArgument("dev.bad_ports", f"{ENV_PORTS} is no range of ports", hint="write it as 20000-20999")
+        raise InvalidArgument(
+            "dev.bad_ports", f"{ENV_PORTS} is not a valid port range", hint="use a range like 20000-20999"
+        )
     return range(int(first), int(last) + 1)
 
 
@@ -283,7 +286,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     """Writes the node's dwd.toml. Unless a flag asks for it, no key may allow what an installed node refuses."""
     listener = _postgres_name(folder, plan, node)
     lines = [
-        "# Written anew by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
+        "# Overwritten by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
         "[node]",
         f"name = {json.dumps(node.name)}",
         f"data_dir = {json.dumps(str(folder.data(node.name).resolve()))}",

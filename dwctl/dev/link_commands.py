@@ -22,10 +22,10 @@ from dwd.base.quantities import parse_rate
 from dwd.base.units import format_bytes
 
 DELAY_MS_MAX = 60_000
-app = typer.Typer(name="link", help="The links between regions: show, cut, slow down, heal.", no_args_is_help=True)
-One = Annotated[str, typer.Argument(help="A region.")]
+app = typer.Typer(name="link", help="Show, cut, slow down and heal the links between regions.", no_args_is_help=True)
+One = Annotated[str, typer.Argument(help="Region name.")]
 Other = Annotated[str, typer.Argument(help="The region at the other end.")]
-OneOrAll = Annotated[str | None, typer.Argument(help="A region; default: all.")]
+OneOrAll = Annotated[str | None, typer.Argument(help="Region name; default: all.")]
 OtherOrAll = Annotated[str | None, typer.Argument(help="The region at the other end; default: all.")]
 
 
@@ -37,7 +37,7 @@ def show(
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Show each direction of the links, and the bytes that it has carried."""
+    """Show the state and the transferred bytes of each link, per direction."""
     folder = folder_of(directory, context)
     _show(sink, folder, _pairs(folder, one, other))
 
@@ -47,18 +47,20 @@ def cut(
     sink: Output,
     one: One,
     other: OtherOrAll = None,
-    reset: Annotated[bool, typer.Option("--reset", help="Close connections, so that both ends know at once.")] = False,
+    reset: Annotated[
+        bool, typer.Option("--reset", help="Close the connections, so that both ends notice immediately.")
+    ] = False,
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Let a link fall silent in both directions, or all links of a region."""
+    """Drop all traffic on a link in both directions, or on all links of a region."""
     state = LinkState.RESET if reset else LinkState.CUT
     _change(sink, folder_of(directory, context), one, other, lambda rule: replace(rule, state=state))
 
 
 @app.command(name="one-way", epilog="Example: dwctl dev link one-way eu us")
 def one_way(sink: Output, one: One, other: Other, directory: DirOption = None, context: ContextOption = None) -> None:
-    """Let the first region call the second and get answers, while calls of the second are lost."""
+    """Cut a link in one direction: requests from the first region succeed, and those from the second are lost."""
     folder = folder_of(directory, context)
     out, back = sorted(_pairs(folder, one, other), key=lambda pair: pair[0] != one.lower())
     links.change(
@@ -75,7 +77,7 @@ def heal(
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Open links again, without a delay or a limit."""
+    """Restore links, and remove their delays and rate limits."""
     _change(sink, folder_of(directory, context), one, other, lambda _: Rule())
 
 
@@ -84,11 +86,11 @@ def delay(
     sink: Output,
     one: One,
     other: Other,
-    milliseconds: Annotated[int, typer.Argument(min=0, max=DELAY_MS_MAX, help="The time of a round trip.")],
+    milliseconds: Annotated[int, typer.Argument(min=0, max=DELAY_MS_MAX, help="Round-trip time.")],
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Make a link long: each direction takes half of the time."""
+    """Add latency to a link. Each direction gets half of the round-trip time."""
     _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2))
 
 
@@ -97,11 +99,11 @@ def rate(
     sink: Output,
     one: One,
     other: Other,
-    size: Annotated[str, typer.Argument(help="Bytes a second in each direction; 0 is no limit.")],
+    size: Annotated[str, typer.Argument(help="Bytes per second in each direction; 0 means no limit.")],
     directory: DirOption = None,
     context: ContextOption = None,
 ) -> None:
-    """Make a link narrow."""
+    """Limit the bandwidth of a link."""
     limit = parse_rate(size.removesuffix("/s"))  # here "Mb/s" has always meant bytes
     _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
 
@@ -110,7 +112,9 @@ def _pairs(folder: DevFolder, one: str | None, other: str | None) -> list[Pair]:
     plan = load_federation(folder)
     ends = [plan.named(name) for name in (one, other) if name is not None]
     if len(set(ends)) < len(ends):
-        raise InvalidArgument("dev.no_such_link", "a region has no link to itself", hint="name two different regions")
+        raise InvalidArgument(
+            "dev.no_such_link", "a region has no link to itself", hint="specify two different regions"
+        )
     return [pair for pair in permutations(plan.regions, 2) if set(ends) <= set(pair)]
 
 

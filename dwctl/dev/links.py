@@ -57,7 +57,7 @@ def read_rules(folder: DevFolder) -> dict[Pair, Rule]:
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise InvalidArgument("dev.links_damaged", f"{path} cannot be read", hint="remove it") from error
+        raise InvalidArgument("dev.links_damaged", f"cannot read {path}", hint="delete the file") from error
 
 
 def change(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> None:
@@ -80,6 +80,6 @@ def carried(folder: DevFolder) -> dict[Pair, int]:
     except (OSError, ValueError) as error:
         raise Unavailable(
             "dev.no_relay",
-            "the relay between the regions does not answer",
-            hint=f"`dwctl dev up --dir {shell_word(folder.root)}` starts it; its log is {folder.log(RELAY)}",
+            "the relay between the regions is not responding",
+            hint=f"start it with `dwctl dev up --dir {shell_word(folder.root)}`; see its log in {folder.log(RELAY)}",
         ) from error

@@ -44,7 +44,7 @@ def watch(folder: DevFolder, document: dict[str, Any]) -> None:
             try:
                 _follow(folder, names, live, console, lines)
             except DwError as error:
-                live.update("\n".join([*lines, "", f"no status: {error.message}"]), refresh=True)
+                live.update("\n".join([*lines, "", f"status unavailable: {error.message}"]), refresh=True)
                 time.sleep(REFRESH_SECONDS)
 
 
@@ -71,7 +71,7 @@ def _follow(folder: DevFolder, names: list[str], live: Live, console: Console, l
         while running(folder, names):
             found = cluster_status(client)
             samples.append((time.monotonic(), found.usage.bytes))
-            head = [*lines, f"{rate(samples)} being stored   Ctrl-C stops the cluster, the data stays", ""]
+            head = [*lines, f"storing {rate(samples)}   Ctrl-C stops the cluster and keeps the data", ""]
             height = console.height - len(head) - 1
             page = status_page.for_people(found, width=console.width, height=height)
             live.update(Group(*head, page), refresh=True)

@@ -67,7 +67,7 @@ def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervisio
         raise DwError(
             "dev.command_failed",
             f"dwd {arguments[0]} failed: {text[-2_000:]}",
-            hint="mend that, then run the same command again",
+            hint="fix the error, then run the same command again",
         )
     return done.stdout
 
@@ -138,13 +138,13 @@ def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
     if pid is None:
         raise Unavailable(
             "dev.not_running",
-            f"{name} does not run",
+            f"{name} is not running",
             hint=f"start it: dwctl dev start {name} --dir {shell_word(folder.root)}",
         )
     try:
         (os.kill if supervision(folder) is None else os.killpg)(pid, number)
     except ProcessLookupError as error:
-        raise Unavailable("dev.not_running", f"{name} has just ended", hint=f"see {folder.log(name)}") from error
+        raise Unavailable("dev.not_running", f"{name} has just exited", hint=f"see {folder.log(name)}") from error
 
 
 def wait_gone(folder: DevFolder, names: list[str], seconds: float) -> list[str]:

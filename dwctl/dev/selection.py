@@ -13,7 +13,9 @@ from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder, Plan, load_plan
 from dwd.base.frozen import frozen
 
-DirOption = Annotated[Path | None, typer.Option("--dir", help="The cluster's directory; default: the context's.")]
+DirOption = Annotated[
+    Path | None, typer.Option("--dir", help="Cluster directory; default: the directory of the current context.")
+]
 
 
 @frozen

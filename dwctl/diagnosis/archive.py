@@ -23,18 +23,18 @@ from dwd.base.version import VERSION
 
 FOLDER = "dwd-bundle"
 GUIDE = """\
-Begin with doctor.txt and status.txt. Every file is plain text or JSON.
+Start with doctor.txt and status.txt. Every file is plain text or JSON.
 
-  manifest.json               what is here, what was cut, and what is missing
-  cluster/*.json              the answers of the admin API, as `dwctl ... --json` prints them
+  manifest.json               lists the included, truncated and missing files
+  cluster/*.json              admin API responses, as `dwctl ... --json` prints them
   nodes/NAME/warnings.jsonl   the daemon's latest warnings and errors
   nodes/NAME/log.jsonl        its latest log lines of every level
-  nodes/NAME/machine.json     its limits, disks and listeners, and the nodes it cannot call
-  nodes/NAME/settings.json    the settings it runs with
-  nodes/NAME/metrics.txt      its metrics, in the text form of Prometheus
-  nodes/NAME/stacks.txt       where its threads and tasks stood
+  nodes/NAME/machine.json     its limits, disks and listeners, and the nodes it cannot reach
+  nodes/NAME/settings.json    its effective settings
+  nodes/NAME/metrics.txt      its metrics, in Prometheus text format
+  nodes/NAME/stacks.txt       stack traces of its threads and tasks
 
-No content of an object is here. Names of buckets, objects and users, and addresses, may be.
+The bundle contains no object data. It may contain addresses and the names of buckets, objects and users.
 """
 
 
@@ -58,7 +58,7 @@ class Archive:
         content = text.encode()
         with self._lock:
             if self.bytes + len(content) > self._bytes_max:
-                self.missing[name] = f"left out: the bundle may hold {format_bytes(self._bytes_max)} (--max-size)"
+                self.missing[name] = f"omitted: the bundle is limited to {format_bytes(self._bytes_max)} (--max-size)"
                 return
             self.bytes += len(content)
             self.secrets += secrets
@@ -82,7 +82,7 @@ class Archive:
     def finish(self) -> None:
         care = "Secrets were redacted." if self._redacting else "Secrets were NOT redacted."
         missing = "".join(f"  {name}: {why}\n" for name, why in sorted(self.missing.items())) or "  nothing\n"
-        head = f"A support bundle of a dwd cluster, made {format_time(self._now * 1000)}. {care}"
+        head = f"Support bundle of a dwd cluster, created {format_time(self._now * 1000)}. {care}"
         self._write("README.txt", f"{head}\n\n{GUIDE}\nMissing:\n{missing}".encode())
         self._write("manifest.json", json.dumps(self.manifest(), indent=1).encode())
 
@@ -98,7 +98,7 @@ def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Arch
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
-        raise AlreadyExists("bundle.exists", f"{path} exists already", hint="name another file") from None
+        raise AlreadyExists("bundle.exists", f"{path} already exists", hint="specify another file") from None
     except OSError as error:
         raise _unwritable(path, error) from error
     try:
@@ -114,4 +114,4 @@ def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Arch
 
 
 def _unwritable(path: Path, error: OSError) -> StorageFailed:
-    return StorageFailed("bundle.unwritable", f"cannot write {path}: {error.strerror}", hint="name another file")
+    return StorageFailed("bundle.unwritable", f"cannot write {path}: {error.strerror}", hint="specify another file")

@@ -32,7 +32,7 @@ def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) 
     if quiet:
         yield []
     if gaps := list(dict.fromkeys(gap for check in found.checks for gap in check.missing)):
-        yield from _labelled("incomplete", "bold", f"Some facts are missing: {'; '.join(gaps)}.", "", width)
+        yield from _labelled("incomplete", "bold", f"Some information is missing: {'; '.join(gaps)}.", "", width)
         yield []
     for part in folded(summary(found), width):
         yield [(part, "bold" if needs_attention(found) else "bold green")]

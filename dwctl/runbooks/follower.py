@@ -56,14 +56,14 @@ class Follower:
                 with admin(self._context) as client:
                     return conclude(self._watch(client), self._sink)
             except KeyboardInterrupt:
-                hint = f"{see}, undo it by `dwctl job cancel {self._job}`"
-                self._sink.interrupted(f"{self._job} goes on", hint, job=self._job)
+                hint = f"{see}, or undo it with `dwctl job cancel {self._job}`"
+                self._sink.interrupted(f"{self._job} is still running", hint, job=self._job)
                 raise
             except DwError as error:
                 if not error.retryable:
                     raise
                 if time.monotonic() > min(self._deadline, self._heard + SILENT_SECONDS_MAX):
-                    message = f"{self._job} was not seen to end: {error.message}"
+                    message = f"stopped following {self._job} before it finished: {error.message}"
                     raise OutcomeUnknown("job.not_over", message, hint=see, job=self._job) from error
             time.sleep(AGAIN_SECONDS)
 
@@ -86,7 +86,7 @@ class Follower:
             if run.over:
                 return client.ask(client.runbooks.GetRunbookRun, asking(job=self._job))
             if self._heard > self._deadline:
-                raise DeadlineExceeded("dwctl.timeout", "the time of --timeout is over")
+                raise DeadlineExceeded("dwctl.timeout", "--timeout has expired")
             time.sleep(LOOK_SECONDS)
 
     def _show(self, run: pb.RunbookRun, step: pb.RunbookStep) -> None:

@@ -30,7 +30,7 @@ def document(run: pb.RunbookRun) -> dict[str, Any]:
 
 def show_head(run: pb.RunbookRun) -> None:
     given = "".join(f" {name}={visible(value)}" for name, value in sorted(run.parameters.items()) if value)
-    how = f"{run.job}, started {when(run.began_unix_ms)} by" if run.job else "dry run with the rights of"
+    how = f"{run.job}, started {when(run.began_unix_ms)} by" if run.job else "dry run with the permissions of"
     print_line(f"{run.runbook}{given}\n{how} {run.started_by}\n")
 
 

@@ -39,7 +39,7 @@ class Trial:
         elif (name := step.step.partition(".")[0]) in self._answers:
             self.dwctl("runbook", "answer", "--step", step.step, "--", job, self._answers[name])
         else:
-            raise InvalidArgument("runbook.no_answer", f"{name} needs an answer", hint=f"say --answer {name}=TEXT")
+            raise InvalidArgument("runbook.no_answer", f"{name} needs an answer", hint=f"pass --answer {name}=TEXT")
 
     def dwctl(self, *words: str) -> None:
         """Raises DwError."""
@@ -49,7 +49,7 @@ class Trial:
             subprocess.run(command, env=environment, capture_output=True, timeout=COMMAND_SECONDS, check=True)
         except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
             text = (error.stderr or b"").decode(errors="replace")[-1000:]
-            raise DwError("runbook.trial", f"`dwctl {words[0]} {words[1]}` failed in the trial: {text}") from None
+            raise DwError("runbook.trial", f"`dwctl {words[0]} {words[1]}` failed in the test run: {text}") from None
 
 
 @contextmanager

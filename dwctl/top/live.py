@@ -70,7 +70,7 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
                 picture, heard, error = picture_of(answer, picture.rates), time.monotonic(), ""
             age = time.monotonic() - heard
             patience = interval_seconds + LATE_SECONDS - age
-            trouble = f"not up to date for {age:.0f} s{error}" if error or patience <= 0 else ""
+            trouble = f"out of date for {age:.0f} s{error}" if error or patience <= 0 else ""
             screen.draw(page(replace(picture, trouble=trouble), view, *screen.size()))
             for key in screen.wait(1.0 if trouble else patience):
                 view.press(key, picture.panels)

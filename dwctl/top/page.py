@@ -151,7 +151,7 @@ def _rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> L
 def _opened(panel: Panel, view: View, width: int, room: int) -> list[Line]:
     row = next((one for one in panel.rows if one.key == view.cursor.get(panel.name)), None)
     if row is None:
-        return _sheet(panel.name, [("gone", "This row is no longer there.")], view, width, room)
+        return _sheet(panel.name, [("gone", "This row no longer exists.")], view, width, room)
     pairs = list(zip(panel.columns, row.cells, strict=True))[1:]
     words = [(one.name, cell.text.strip()) for one, cell in pairs if not one.is_number]
     figures = [f"{one.name} {cell.text}".ljust(FIGURE_CHARS) for one, cell in pairs if one.is_number]
@@ -180,7 +180,7 @@ def _footer(view: View, width: int) -> Line:
             (" filter: ", "bold cyan"),
             (view.wanted, "bold"),
             (" ", "reverse"),
-            ("  enter keeps, esc drops", "dim"),
+            ("  enter applies, esc clears", "dim"),
         ]
     line: Line = [(f" /{view.wanted} ", "bold yellow reverse")] if view.wanted else []
     back = view.opened or view.helping

@@ -190,7 +190,7 @@ def _flow(flow: Flow | None) -> tuple[Cell, ...]:
 def _node_details(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceInfo]) -> Facts:
     yield from (("gRPC", node.grpc), ("S3", node.s3), ("admin", node.admin))
     if node.HasField("uptime_seconds"):
-        yield "running for", format_duration(node.uptime_seconds)
+        yield "uptime", format_duration(node.uptime_seconds)
     if node.maintenance_until_unix_ms:
         yield "maintenance", f"until {when(node.maintenance_until_unix_ms)} {node.maintenance_reason}"
     for device in devices:
@@ -281,7 +281,7 @@ def _job(job: jobs_pb2.JobInfo) -> Row:
 
 def _job_details(job: jobs_pb2.JobInfo) -> Facts:
     yield from sorted(job.arguments.items())
-    yield "asked by", job.asked_by
+    yield "started by", job.asked_by
     yield from (("plan", line) for line in job.lines)
     yield "see", f"dwctl job watch {job.job}"
 
@@ -294,7 +294,7 @@ def _alert(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
         *(Cell(alert.id or "-", "bold"), cells.state("muted" if alert.muted_by else alert.state)),
         *(cells.seconds(max(0, now_unix_ms - alert.fired_unix_ms) / 1000), Cell(alert.summary)),
     )
-    facts = {"seen": alert.explanation, "rule": alert.rule, "muted by": alert.muted_by, "what helps": alert.command}
+    facts = {"observed": alert.explanation, "rule": alert.rule, "muted by": alert.muted_by, "remedy": alert.command}
     rows = (*((fact, text) for fact, text in facts.items() if text), ("see", f"dwctl why alert/{name}"))
     return Row(key=name, cells=row, details=lambda: rows)
 

@@ -106,7 +106,7 @@ def ask(client: Client, seconds: int, width: int) -> Past:
 
 
 def title(past: Past) -> str:
-    return f"means from {when(past.whole.end_unix_ms - past.seconds * 1000)} to {when(past.whole.end_unix_ms)}"
+    return f"averages from {when(past.whole.end_unix_ms - past.seconds * 1000)} to {when(past.whole.end_unix_ms)}"
 
 
 def head(past: Past, width: int) -> Iterator[Line]:

@@ -12,14 +12,14 @@ PAGE_ROWS = 10
 FAR = 1 << 30
 MOVES = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE_ROWS, "page down": PAGE_ROWS, "home": -FAR, "end": FAR}
 KEYS = (
-    ("tab, 1 to 6", "Choose a panel."),
-    ("↑ ↓, j k", "Choose a row, or scroll an open one. Page keys, Home and End move further."),
-    ("enter", "Open the row, and close it again."),
+    ("tab, 1 to 6", "Select a panel."),
+    ("↑ ↓, j k", "Select a row, or scroll an open one. Page keys, Home and End move further."),
+    ("enter", "Open or close the row."),
     ("← →, s", "Sort by another column."),
-    ("r", "Reverse the order."),
-    ("/", "Show only the rows that hold a text, in all panels."),
-    ("z", "Give the whole screen to the panel, and take it back."),
-    ("esc", "Go back: close the row, drop the filter, show all panels."),
+    ("r", "Reverse the sort order."),
+    ("/", "Filter the rows of all panels by text."),
+    ("z", "Toggle full screen for the panel."),
+    ("esc", "Go back: close the row, clear the filter, show all panels."),
     ("q", "Quit."),
 )
 

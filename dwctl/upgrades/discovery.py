@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 KNOWN_SINCE = "1.1.0"
 NOBODY_KNOWS = "upgrade.unknown_to_nodes"
-BY_HAND = "switch one node by hand with `dwd slot activate RELEASE`; it is the canary, and runs the upgrade"
+BY_HAND = "switch one node manually with `dwd slot activate RELEASE`; it becomes the canary and runs the upgrade"
 RETURN_SECONDS = 180.0
 """The last node of a rollback drains its connections, stops and starts within this time."""
 
@@ -44,8 +44,8 @@ def _hop(first: Client) -> Iterator[Client]:
         silent = [one.name for one in nodes if not one.version]
         raise VersionRefused(
             NOBODY_KNOWS,
-            f"every node that answers runs {first.version}, which knows no upgrades",
-            hint=f"{first_few(silent)} may know them: try again once it is back" if silent else BY_HAND,
+            f"all reachable nodes run {first.version}, which does not support managed upgrades",
+            hint=f"{first_few(silent)} may support them; retry once it is back" if silent else BY_HAND,
         )
     # A token is taken at other addresses, which only its context has.
     with connect(first.cluster if first.cluster.token else first.cluster.reached_at(places), KNOWN_SINCE) as client:
@@ -95,6 +95,6 @@ def await_return(context: str | None, nodes: Collection[str], left: str) -> None
         if time.monotonic() >= deadline:
             raise OutcomeUnknown(
                 "upgrade.not_back",
-                f"the job of the rollback is over, but not back yet: {first_few(late)}",
-                hint="see `dwctl node list`; on such a node, `dwd slot list` and the log say why",
+                f"the rollback job has finished, but some nodes are not back yet: {first_few(late)}",
+                hint="see `dwctl node list`; on those nodes, check `dwd slot list` and the log",
             )

@@ -32,17 +32,17 @@ def remedies(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
 def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
     yield found.summary
     if found.stale:
-        yield "warning: control has no leader, so this may be behind"
+        yield "warning: the control group has no leader, so this may be out of date"
     if (one := found.upgrade).number:
-        yield f"upgrade {one.number}: started by {one.by} at {when(one.started_unix_ms)}, by {one.method}"
+        yield f"upgrade {one.number}: started by {one.by} at {when(one.started_unix_ms)}, method {one.method}"
         yield f"phase: {one.phase} since {when(one.phase_unix_ms)}"
     facts = {
         "reason": "" if one.reason in found.summary else one.reason,
         "canary": one.soaked or one.canary,
         "waived": ", ".join(one.waived),
         "job": line(Seen(job=found.job)) if found.HasField("job") else "",
-        "finalised at": found.finalized,
-        "way back": found.way_back,
+        "finalized at": found.finalized,
+        "rollback": found.way_back,
         "next": found.next,
     }
     yield from (f"{name}: {text}" for name, text in facts.items() if text)

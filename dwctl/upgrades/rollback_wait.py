@@ -34,7 +34,9 @@ def awaiting_rollback(context: str | None, client: AdminClient, target: str = ""
     except DwError as error:
         if error.code == "upgrade.rolled_back":
             returned("")
-            error.hint = "the nodes run the earlier release again; `dwctl events --since 1h` tells what happened"
+            error.hint = (
+                "the nodes are back on the previous release; run `dwctl events --since 1h` to see what happened"
+            )
         elif error.code == "upgrade.stopped":
-            error.hint = "see `dwctl upgrade status`; then `dwctl upgrade resume` or `dwctl upgrade rollback`"
+            error.hint = "see `dwctl upgrade status`, then run `dwctl upgrade resume` or `dwctl upgrade rollback`"
         raise

@@ -18,7 +18,7 @@ _FIGURES = tuple(Column(name=name, is_number=True) for name in ("lag", "operatio
 def links(found: geo_pb2.GeoStatusReply) -> Table:
     """Returns a row for each region that this one sends to."""
     rows = ((f"{found.region} -> {one.region}", one.state, *_figures(one.lag), one.why or "-") for one in found.links)
-    return table("links that carry objects", ("link", _STATE, *_FIGURES, "why"), rows)
+    return table("replication links", ("link", _STATE, *_FIGURES, "why"), rows)
 
 
 def backlogs(found: geo_pb2.GeoLagReply) -> Table:
@@ -27,7 +27,7 @@ def backlogs(found: geo_pb2.GeoLagReply) -> Table:
         (one.bucket, one.region, str(one.shard) if one.HasField("shard") else "all", *_figures(one.lag))
         for one in found.backlogs
     )
-    return table("lag: all that was written here has arrived", ("bucket", "to", "shard", *_FIGURES), rows)
+    return table("lag: all local writes have been replicated", ("bucket", "to", "shard", *_FIGURES), rows)
 
 
 def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
@@ -56,7 +56,7 @@ def comparisons(found: Iterable[geo_pb2.BucketComparison]) -> Table:
         )
         for one in found
     )
-    return table("buckets that another region holds too", columns, rows)
+    return table("buckets replicated to another region", columns, rows)
 
 
 def comparison_state(one: geo_pb2.BucketComparison) -> str:
@@ -74,7 +74,7 @@ def limits(found: geo_pb2.BandwidthReply) -> Table:
         (one.region, f"{format_bytes(rate)}/s" if (rate := one.bytes_per_second) else "unlimited", one.schedule or "-")
         for one in found.limits
     )
-    return table("links that carry objects", ("to", Column(name="now", is_number=True), "schedule (UTC)"), rows)
+    return table("replication links", ("to", Column(name="now", is_number=True), "schedule (UTC)"), rows)
 
 
 def _counts(one: geo_pb2.BucketComparison) -> str:

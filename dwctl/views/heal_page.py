@@ -16,28 +16,26 @@ if TYPE_CHECKING:
 
 BAR_CELLS = 40
 WHAT = {
-    "exposed": "one loss from unreadable",
-    "degraded": "short of fragments, or on loan",
-    "unreadable": "not readable before devices return",
-    "move": "to where the newest layout wants them",
+    "exposed": "unreadable after one more failure",
+    "degraded": "fragments missing or on temporary devices",
+    "unreadable": "unreadable until devices return",
+    "move": "to be moved to match the latest layout",
 }
 
 
 def title(found: heal_pb2.HealStatusReply) -> str:
     """Returns the status in one line."""
     if found.unknown_shards:
-        return "unknown: not every shard has a leader that answers"
+        return "unknown: some shards have no reachable leader"
     if found.uncounted_shards or not found.HasField("degraded"):
-        return "not known yet: the blocks are being counted"
+        return "not known yet: blocks are being counted"
     if not found.degraded and not found.todo_bytes:
         single = single_copies(found.single_copy_buckets, len(found.nodes))
         state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
         if found.stranded:
-            return f"{state}; {found.stranded} cannot leave their devices before others come"
-        return state if single else f"{state} and where they belong"
-    rate = (
-        f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "at rest"
-    )
+            return f"{state}; {found.stranded} cannot be moved until more devices are added"
+        return state if single else f"{state} and correctly placed"
+    rate = f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "idle"
     left = "" if found.eta_seconds <= 0 else f", about {format_duration(found.eta_seconds)} left"
     return f"{found.degraded} blocks degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
 
@@ -51,7 +49,7 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
         yield f"exposed: {found.exposed}, the oldest for {age} (objective: {found.objective_minutes} min)"
     else:
         yield f"exposed: none (objective: {found.objective_minutes} min)"
-    pace = "by what clients wait" if found.pace == "auto" else f"{format_bytes(int(found.pace))}/s a device"
+    pace = "adapts to client latency" if found.pace == "auto" else f"{format_bytes(int(found.pace))}/s per device"
     yield (
         f"healed since start: {found.healed_blocks} blocks, {format_bytes(found.written_bytes)} written, "
         f"{format_bytes(found.read_bytes)} read, {found.failures} failures; pace: {pace}"
@@ -59,7 +57,7 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
     if waiting := found.waiting + found.stranded:
         yield f"waiting for devices: {waiting} blocks"
     if found.moves_held:
-        yield "rebalancing waits for an error budget: see `dwctl slo status`"
+        yield "rebalancing is paused to protect an error budget: see `dwctl slo status`"
 
 
 def classes(found: heal_pb2.HealStatusReply) -> Table:

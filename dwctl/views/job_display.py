@@ -120,8 +120,8 @@ def waits_for(seen: Seen) -> str:
     if seen.trouble:
         return seen.trouble
     if seen.job.state == "queued":
-        return "waits for a runner"
-    return f"waits for: {seen.job.blocker}" if seen.job.blocker else ""
+        return "waiting for a runner"
+    return f"waiting for: {seen.job.blocker}" if seen.job.blocker else ""
 
 
 def amount(count: int, unit: str) -> str:

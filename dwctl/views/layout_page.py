@@ -26,9 +26,9 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
         f"{format_bytes(view.bytes)}; slots of {view.profile} ({view.fragments} fragments)"
     )
     if view.automatic:
-        yield "follows the members by itself (`dwctl layout auto off` leaves it to operators)"
+        yield "updated automatically when members change (disable with `dwctl layout auto off`)"
     else:
-        yield "changes when an operator applies one (`dwctl layout auto on` lets it follow the members)"
+        yield "updated only when an operator applies a layout (automate with `dwctl layout auto on`)"
     for epoch in view.epochs[1:]:
         if not epoch.retired:
             yield f"layout {epoch.epoch} {_use(epoch)}"
@@ -71,14 +71,14 @@ def epochs(view: layout_pb2.LayoutView) -> Table:
 
 def plan_head(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
     if not plan.changes:
-        yield f"layout {plan.from_epoch} is what the members give: nothing to change"
+        yield f"layout {plan.from_epoch} matches the current members: nothing to change"
         return
     kind = "what-if" if plan.what_if else "plan"
     yield f"{kind}: layout {plan.epoch}" + (f" after {plan.from_epoch}" if plan.from_epoch else ", the first")
     share = 100 * plan.moved_bytes / plan.stored_bytes if plan.stored_bytes else 0.0
     yield (
         f"moves {format_bytes(plan.moved_bytes)} of {format_bytes(plan.stored_bytes)} ({share:.1f} %), "
-        f"{plan.moved_slots} slots; the least possible is {format_bytes(plan.least_bytes)}"
+        f"{plan.moved_slots} slots; the minimum is {format_bytes(plan.least_bytes)}"
     )
 
 
@@ -178,8 +178,8 @@ def _numbers(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tu
 def _use(epoch: layout_pb2.LayoutEpochView) -> str:
     """Returns what keeps an older layout from being retired."""
     if epoch.blocks:
-        return f"is still in use: {'' if epoch.counted else 'at least '}{epoch.blocks} blocks lie by it"
-    return "is retired soon: no block lies by it" if epoch.counted else "may be in use: not every shard answered"
+        return f"is still used by {'' if epoch.counted else 'at least '}{epoch.blocks} blocks"
+    return "will be retired soon: no block uses it" if epoch.counted else "may be in use: some shards did not respond"
 
 
 def _epoch_state(view: layout_pb2.LayoutView, epoch: layout_pb2.LayoutEpochView) -> str:

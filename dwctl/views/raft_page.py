@@ -32,10 +32,10 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
     led = sum(1 for g in groups if g.leader)
     parts = [f"{counted(len(groups), 'group')}, {led} with a leader"]
     troubles = {
-        "between two configurations": sum(1 for g in groups if g.joint),
+        "in joint consensus": sum(1 for g in groups if g.joint),
         "asleep": sum(1 for g in groups if g.hibernating),
         "pinned by an operator": sum(1 for g in groups if g.membership == "pinned"),
-        "snapshots on their way": sum(1 for g in groups for _ in transfers(g)),
+        "snapshots in transfer": sum(1 for g in groups for _ in transfers(g)),
     }
     parts += [f"{count} {what}" for what, count in troubles.items() if count]
     if found.recovery_epoch:
@@ -71,9 +71,9 @@ def _node_troubles(node: consensus_pb2.RaftNode) -> Iterator[str]:
     """Yields the reasons why the node leads no group."""
     if node.clock_off:
         way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
-        yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {way} that of the others; it leads no group"
+        yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {way} the other nodes; it cannot lead a group"
     if node.disk_slow:
-        yield f"its log disk is slow (p99 {node.sync_seconds * 1000:.0f} ms); it gives away what it leads"
+        yield f"its log disk is slow (p99 {node.sync_seconds * 1000:.0f} ms); it transfers leadership to other nodes"
 
 
 def _trouble(member: consensus_pb2.RaftMember) -> str:
@@ -85,7 +85,7 @@ def _trouble(member: consensus_pb2.RaftMember) -> str:
     if member.state in {"missing", "unreachable"}:
         return member.state
     if member.own.tail_doubt:
-        return "in doubt about the end of its log"
+        return "possibly missing the end of its log"
     return ""
 
 
@@ -126,7 +126,7 @@ def for_people(
     parts: list[RenderableType] = [Text(title(found), style="bold red" if _unled(found) else "bold")]
     parts += [Text(f"  - {reason}", style="yellow") for reason in wrong[:TROUBLED_MAX]]
     if len(wrong) > TROUBLED_MAX:
-        parts.append(Text(f"  - and {len(wrong) - TROUBLED_MAX} more: --json tells all", style="yellow"))
+        parts.append(Text(f"  - and {len(wrong) - TROUBLED_MAX} more: use --json to see all", style="yellow"))
     blocks: Sequence[consensus_pb2.RaftGroup] = found.groups
     used = len(parts)
     if len(found.groups) > WHOLE_GROUPS_MAX and not whole:
@@ -339,8 +339,8 @@ def _bars(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[
     for node, moving in transfers(group):
         done, total = moving.bytes_done, moving.bytes_total
         filled = min(BAR_CELLS, BAR_CELLS * done // total) if total else 0
-        share = f"{100 * done / total:3.0f} %" if total else "begins"
-        reused = f", {format_bytes(moving.bytes_reused)} were there" if moving.bytes_reused else ""
+        share = f"{100 * done / total:3.0f} %" if total else "starting"
+        reused = f", {format_bytes(moving.bytes_reused)} reused" if moving.bytes_reused else ""
         bar = "\u2588" * filled + "\u2591" * (BAR_CELLS - filled)
         source = names.get(moving.source, moving.source) or "leader"
         size = f" of {format_bytes(total)}" if total else ""

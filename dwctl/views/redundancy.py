@@ -23,14 +23,14 @@ def ask_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingRe
 
 def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
     """Renders a bucket's redundancy as text, one fact on each line."""
-    promise = f"promises  the loss of {_devices(found.promised)}"
+    promise = f"tolerates the loss of {_devices(found.promised)}"
     if not found.known:
-        yield f"{promise}; how many blocks hold it is not known: {found.unknown}"
+        yield f"{promise}; the number of blocks that meet this is unknown: {found.unknown}"
     elif not found.blocks:
         yield f"{promise}; it has no blocks"
     else:
         ago = f" (counted {format_duration(found.age_seconds)} ago)" if found.age_seconds else ""
-        yield f"{promise}; {found.holding:,} of {found.blocks:,} blocks hold it now{ago}"
+        yield f"{promise}; {found.holding:,} of {found.blocks:,} blocks meet this now{ago}"
         yield from (f"  {less.blocks:,} {_survive(less)}" for less in found.less)
     if found.stored_known and found.stored:
         yield f"stored    {', '.join(_stored(one) for one in found.stored)}"
@@ -69,5 +69,5 @@ def _survive(less: heal_pb2.Surviving) -> str:
 def _stored(one: heal_pb2.StoredUnder) -> str:
     words = [f"{one.blocks:,} as {one.profile}"]
     words += [f"{one.missing} missing"] if one.missing else []
-    words += ["on loan"] if one.lent else []
+    words += ["on temporary devices"] if one.lent else []
     return " ".join(words)

@@ -35,7 +35,7 @@ def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
     alerts, headings = found.alerts, ("critical", "warning", "info", "acknowledged", "muted")
     counts = ", ".join(f"{count:,} {heading}" for heading in headings if (count := getattr(alerts, heading)))
     parts = [f"{counts} (dwctl alert list)"] if counts else []
-    parts += ["no channel tells anybody"] if counts and not alerts.channels else []
+    parts += ["no notification channel is configured"] if counts and not alerts.channels else []
     parts += [f"{alerts.dead_letters:,} not delivered (dwctl alert outbox list)"] if alerts.dead_letters else []
     return f"alerts: {'; '.join(parts)}" if parts else ""
 
@@ -64,22 +64,22 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
         was = f"{last.blocks:,} blocks, {last.blocks_degraded:,} not fully redundant" if last.HasField("blocks") else ""
         return f"redundancy: unknown{_last(found, was)}"
     if not blocks.HasField("blocks_degraded"):
-        return f"{blocks.blocks:,} blocks: their redundancy is being counted, {blocks.gc_pending:,} to collect"
+        return f"{blocks.blocks:,} blocks: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
     if single := single_copies(blocks.single_copy_buckets, len(found.nodes)):
-        at_risk = f"{blocks.blocks_at_risk:,} one loss from unreadable, " if blocks.blocks_at_risk else ""
-        counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} to collect"
+        at_risk = f"{blocks.blocks_at_risk:,} one failure from unreadable, " if blocks.blocks_at_risk else ""
+        counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} awaiting GC"
         return f"{blocks.blocks:,} blocks: {counts}; {single}"
     return (
-        f"{blocks.blocks:,} blocks: {blocks.blocks_degraded:,} not fully redundant, "
-        f"{blocks.blocks_at_risk:,} one loss from unreadable, {blocks.gc_pending:,} to collect"
+        f"{blocks.blocks:,} blocks: {blocks.blocks_degraded:,} not fully redundant, {blocks.blocks_at_risk:,} "
+        f"one failure from unreadable, {blocks.gc_pending:,} awaiting GC"
     )
 
 
 def _last(found: admin_pb2.ClusterStatusReply, was: str) -> str:
     if not was:
-        return ", and nobody who answers ever knew"
+        return ", and no reachable node has an earlier value"
     if not found.last_known.HasField("age_seconds"):
-        return f"; last known, before a daemon started: {was}"
+        return f"; last known before a daemon restart: {was}"
     return f"; last known {format_duration(found.last_known.age_seconds)} ago: {was}"
 
 
@@ -91,7 +91,7 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
     first = min(known, key=lambda node: node.certificate.ends_unix_ms)
     node_left = time_left((first.certificate.ends_unix_ms - found.now_unix_ms) / 1000)
     authority_left = time_left((found.authorities[0].ends_unix_ms - found.now_unix_ms) / 1000)
-    text = f"certificates: {node_left} left on {first.name}, the first to be renewed; authority: {authority_left}"
+    text = f"certificates: {node_left} left on {first.name} (next to renew); CA: {authority_left}"
     operators = [one for one in found.operators if one.ends_unix_ms > found.now_unix_ms]
     if not operators:
         return text
@@ -158,7 +158,7 @@ def _summary(found: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, li
     troubled = [group for group in found.groups if group_state(group) not in {"working", "asleep"}]
     made = _groups(troubled[:GROUPS_LISTED_MAX], names)
     more = len(troubled) - len(made.rows)
-    text = f"; {more} more in trouble: dwctl raft status" if more else ""
+    text = f"; {more} more with problems: dwctl raft status" if more else ""
     line = Text(f"\n{len(found.groups)} groups: {_group_counts(found)}{text}")
     return made, [line, for_terminal(made, width)] if troubled else [line]
 
@@ -173,7 +173,7 @@ def group_state(group: admin_pb2.GroupInfo) -> str:
     if group.alarm:
         return "alarmed"
     if states - FINE:
-        return "with a replica behind or gone"
+        return "with a lagging or missing replica"
     return "asleep" if group.hibernating else "working"
 
 

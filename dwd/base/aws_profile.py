@@ -55,15 +55,15 @@ def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
     if not found:
         raise NotFound(
             "aws.no_such_profile",
-            f"there is no profile {profile[:64]!r}",
-            hint="`aws configure list-profiles` shows them; AWS_SHARED_CREDENTIALS_FILE names another file",
+            f"profile {profile[:64]!r} not found",
+            hint="run `aws configure list-profiles`, or set AWS_SHARED_CREDENTIALS_FILE to use another file",
         )
     if not found.get("aws_access_key_id") or not found.get("aws_secret_access_key"):
         made = next((name for name in _INDIRECT if name in found), "")
         raise InvalidArgument(
             "aws.profile",
-            f"profile {profile[:64]!r} has no keys" + (f": they are made by its {made}" if made else ""),
-            hint="`aws configure export-credentials --format env` writes keys that can be used for a while",
+            f"profile {profile[:64]!r} has no keys" + (f": it gets them through {made}" if made else ""),
+            hint="run `aws configure export-credentials --format env` to get temporary keys",
         )
     return AwsKeys(
         access_key=found["aws_access_key_id"],
@@ -84,11 +84,13 @@ def _section(text: str, name: str) -> dict[str, str]:
         parser.read_string(text)
     except configparser.Error:
         # Its message would show the line, and with it a secret.
-        raise InvalidArgument("aws.profile", "a file with AWS profiles cannot be read: it has no [sections]") from None
+        raise InvalidArgument("aws.profile", "cannot parse an AWS profile file: it has no [sections]") from None
     said = parser[name].items() if parser.has_section(name) else ()
     values = {key: _without_comment(key, value) for key, value in said}
     if values.get("aws_access_key_id", "").startswith(("'", '"')):
-        raise InvalidArgument("aws.profile", f"the keys of [{name}] stand in quotation marks", hint="leave those out")
+        raise InvalidArgument(
+            "aws.profile", f"the keys of [{name}] are in quotation marks", hint="remove the quotation marks"
+        )
     return values
 
 

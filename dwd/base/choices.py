@@ -18,8 +18,8 @@ def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsa
     try:
         return choices(spelled_as(text, choices))
     except ValueError:
-        hint = f"say {', '.join(one for one in choices if one not in unsaid)}"
-        raise InvalidArgument(code, f"there is no {what} {text[:40]!r}", hint=hint) from None
+        hint = f"use one of: {', '.join(one for one in choices if one not in unsaid)}"
+        raise InvalidArgument(code, f"unknown {what} {text[:40]!r}", hint=hint) from None
 
 
 def parse_boolean(text: str) -> bool | None:

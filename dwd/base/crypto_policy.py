@@ -65,20 +65,20 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="SHA-256, HMAC, HKDF",
-        use="signatures of requests, the audit chain, derived keys",
+        use="request signatures, the audit chain, derived keys",
         libraries=_OPENSSL + _CRYPTOGRAPHY,
         approved=True,
         spelled=("sha256", "hkdf", "hkdf_sha256"),
     ),
     Algorithm(
         name="PBKDF2 with SHA-256",
-        use="SCRAM, with which clients of PostgreSQL sign in",
+        use="SCRAM authentication of PostgreSQL clients",
         libraries=_OPENSSL,
         approved=True,
     ),
     Algorithm(
         name="SHA-384, SHA-512",
-        use="time stamps and signatures of others",
+        use="third-party timestamps and signatures",
         libraries=_OPENSSL + _CRYPTOGRAPHY,
         approved=True,
         spelled=("sha384", "sha512"),
@@ -88,14 +88,14 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="Ed25519",
-        use="signatures of the trail, reports, backups and releases",
+        use="signatures of the audit log, reports, backups and releases",
         libraries=_CRYPTOGRAPHY,
         approved=True,
         spelled=("ed25519privatekey", "ed25519publickey"),
     ),
     Algorithm(
         name="X25519, HPKE",
-        use="keys sealed for a node or for a backup's owner",
+        use="keys encrypted for a node or for a backup's owner",
         libraries=_CRYPTOGRAPHY,
         approved=False,
         spelled=("x25519", "x25519privatekey", "x25519publickey", "hpke"),
@@ -114,7 +114,7 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="SHA-1",
-        use="a checksum of S3; with HMAC, Signature Version 2 where it is accepted",
+        use="an S3 checksum; with HMAC, Signature Version 2 where it is accepted",
         libraries=_OPENSSL,
         approved=False,
         protects=False,
@@ -123,7 +123,7 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="MD5",
-        use="ETags and Content-MD5, as S3 demands",
+        use="ETags and Content-MD5, as S3 requires",
         libraries=(Library.OPENSSL, Library.PYTHON),
         approved=False,
         protects=False,

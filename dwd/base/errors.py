@@ -128,7 +128,9 @@ class InvariantViolation(DwError):
     """A thing that cannot happen happened: a bug or memory rot. Whoever sees it stops serving, loudly."""
 
     def __init__(self, message: str, **fields: FieldValue) -> None:
-        super().__init__("invariant.violated", message, hint="report this with the log around it", **fields)
+        super().__init__(
+            "invariant.violated", message, hint="report this bug, and include the surrounding log lines", **fields
+        )
 
     def __reduce__(self) -> tuple[object, ...]:
         return (_rebuild_violation, (self.message, self.fields))

@@ -69,7 +69,7 @@ def parse_job_name(text: str) -> JobId:
     """The inverse of `job_name`. Raises InvalidArgument."""
     found = _JOB.fullmatch(text)
     if found is None or int(found[1]) >= 1 << ID_BITS:
-        raise InvalidArgument("id.malformed", f"not the id of a job: {text[:40]!r}", hint="they look like j142")
+        raise InvalidArgument("id.malformed", f"invalid job ID: {text[:40]!r}", hint="use an ID like j142")
     return JobId(int(found[1]))
 
 
@@ -82,7 +82,7 @@ def parse_event_name(text: str) -> int:
     """The inverse of `event_name`. Raises InvalidArgument."""
     found = _EVENT.fullmatch(text)
     if found is None:
-        raise InvalidArgument("id.malformed", f"not the id of an event: {text[:40]!r}", hint="they look like e142")
+        raise InvalidArgument("id.malformed", f"invalid event ID: {text[:40]!r}", hint="use an ID like e142")
     return int(found[1])
 
 

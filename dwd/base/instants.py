@@ -26,7 +26,7 @@ def parse_time(text: str, now_unix_ms: int, *, ahead: bool = False, code: str = 
         if (unix_ms := _unix_ms(" ".join(text.split()), now_unix_ms, ahead=ahead)) <= UNIX_MS_MAX:
             return max(1, unix_ms)
     raise InvalidArgument(
-        code, f"not a time: {text[:40]!r}", hint="write it like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
+        code, f"invalid time: {text[:40]!r}", hint="use a value like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
     )
 
 
@@ -46,8 +46,8 @@ def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
 def parse_since(text: str, now_unix_ms: int, *, code: str = BAD_TIME) -> int:
     """Does as `parse_time` for the start of a search, which would find nothing if it lay in the future."""
     if (unix_ms := parse_time(text, now_unix_ms, code=code)) > now_unix_ms:
-        hint = f"it is {format_instant(now_unix_ms)}, and a time without a zone is in UTC"
-        raise InvalidArgument(code, f"{text[:40]!r} lies in the future", hint=hint)
+        hint = f"it is now {format_instant(now_unix_ms)}; a time without a time zone is UTC"
+        raise InvalidArgument(code, f"{text[:40]!r} is in the future", hint=hint)
     return unix_ms
 
 
@@ -68,7 +68,7 @@ def interpretation(option: str, text: str, instant: str) -> str:
     """Returns a sentence that says which `instant` a text was read as. It is empty if the text leaves no doubt."""
     if text.lower() in {"", LATEST} or _has_zone(text):
         return ""
-    return f"{option} {text!r} is read as {instant}: times are in UTC, not local time, unless they name a zone"
+    return f"{option} {text!r} is interpreted as {instant}: a time without a time zone is UTC, not local time"
 
 
 def _has_zone(text: str) -> bool:

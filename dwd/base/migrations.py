@@ -65,7 +65,7 @@ def require_ordered(migrations: Sequence[Description]) -> None:
     numbers, versions = [one.number for one in migrations], [one.version for one in migrations]
     names = {one.name for one in migrations}
     if numbers != sorted(set(numbers)) or versions != sorted(versions) or len(names) < len(migrations):
-        raise InvariantViolation(f"migrations are out of order, or one stands twice: {numbers}")
+        raise InvariantViolation(f"migrations are out of order or duplicated: {numbers}")
 
 
 def checksum_changed(what: str, where: str) -> VersionRefused:

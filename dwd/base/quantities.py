@@ -43,12 +43,12 @@ def parse_bytes(text: str) -> int:
         return int(text)
     found = _SIZE.fullmatch(_folded(text))
     if found is None:
-        raise _bad_size(f"not a size: {text[:40]!r}")
+        raise _bad_size(f"invalid size: {text[:40]!r}")
     number, prefix, binary, unit = found.groups()
     base = 1000 if unit and not binary else KIB
     count = int(Fraction(number) * base ** ("kmgtpe".index(prefix) + 1 if prefix else 0))
     if count > NUMBER_MAX:
-        raise _bad_size(f"{text[:40]!r} is too large: a size is below 8 EiB")
+        raise _bad_size(f"{text[:40]!r} is too large: a size must be below 8 EiB")
     if not count and Fraction(number):  # 0 often stands for no limit
         raise _bad_size(f"{text[:40]!r} is less than a byte")
     return count
@@ -58,7 +58,9 @@ def parse_rate(text: str) -> int:
     """Returns the bytes a second of "50MiB", "50MiB/s", "400Mbit/s" or "400Mbps". Raises InvalidArgument."""
     size, per_second = _PER_SECOND.subn("", text.strip())
     if per_second and size.endswith("b") and not size.endswith("ib"):
-        raise _bad_size(f"{text[:40]!r} may mean bits or bytes", "write it like 50MB/s or 400Mbit/s")
+        raise _bad_size(
+            f"{text[:40]!r} is ambiguous: it may mean bits or bytes", "use a value like 50MB/s or 400Mbit/s"
+        )
     size, bits = _BITS.subn("B", size)
     return -(-parse_bytes(size) // 8) if bits else parse_bytes(size.replace("Bps", "B"))
 
@@ -125,11 +127,12 @@ def _parts(text: str) -> dict[Fraction, Fraction]:
     found = _PART.findall(folded)
     parts = {UNIT_SECONDS[unit]: Fraction(count) for count, unit in found if unit in UNIT_SECONDS}
     if not parts or len(parts) != len(found) or _PART.sub("", folded):
-        raise _bad_duration(f"not a time: {text[:40]!r}")
+        raise _bad_duration(f"invalid duration: {text[:40]!r}")
     may_be_months = any(unit == "m" for _, unit in found) and ("M" in text or UNIT_SECONDS["y"] in parts)
     if may_be_months and not iso and parts.keys().isdisjoint({1, HOUR_SECONDS}):
         raise _bad_duration(
-            f"{text[:40]!r} may mean minutes or months", "write minutes like 6min, and months like 180d"
+            f"{text[:40]!r} is ambiguous: it may mean minutes or months",
+            "write minutes like 6min, and months like 180d",
         )
     return parts
 
@@ -138,9 +141,9 @@ def _folded(text: str) -> str:
     return " ".join(text.lower().split()) if len(text) <= _CHARACTERS_MAX else ""
 
 
-def _bad_size(message: str, hint: str = "write it like 512KiB, 64MiB or 1GiB") -> InvalidArgument:
+def _bad_size(message: str, hint: str = "use a value like 512KiB, 64MiB or 1GiB") -> InvalidArgument:
     return InvalidArgument("size.malformed", message, hint=hint)
 
 
-def _bad_duration(message: str, hint: str = "write it like 30s, 10m, 1h or 1d") -> InvalidArgument:
+def _bad_duration(message: str, hint: str = "use a value like 30s, 10m, 1h or 1d") -> InvalidArgument:
     return InvalidArgument("units.duration", message, hint=hint)

@@ -165,7 +165,7 @@ class Federation:
             return ""
         state = "a witness" if self.own.witness else self.own.state.name.lower()
         instead = "".join(f"; write to region {one.name}" for one in self.charter.stand_ins(self.own)[:1])
-        return f"region {self.own.name} is {state} and takes no writes{instead}"
+        return f"region {self.own.name} is {state} and does not accept writes{instead}"
 
 
 def region_closed(why: str) -> Unavailable:
@@ -176,4 +176,6 @@ def region_closed(why: str) -> Unavailable:
 def _first(regions: Iterable[Region], wanted: str | int) -> Region:
     for region in regions:
         return region
-    raise NotFound("geo.no_such_region", f"there is no region {wanted!r}", hint="`dwctl region list` shows them")
+    raise NotFound(
+        "geo.no_such_region", f"region {wanted!r} not found", hint="run `dwctl region list` to see the regions"
+    )

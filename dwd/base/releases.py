@@ -38,7 +38,7 @@ class Release:
     def parse(cls, text: str) -> Release:
         """Raises InvalidArgument."""
         if (found := _RELEASE.fullmatch(text)) is None:
-            raise InvalidArgument("release.malformed", "that is not a release", hint="write it like 1.1.0")
+            raise InvalidArgument("release.malformed", "invalid release number", hint="use a value like 1.1.0")
         return cls(*map(int, found.groups()))
 
 
@@ -88,10 +88,12 @@ def require_not_later(version: int, what: str, *, series: str = "") -> None:
     `what` has the version, like "the data". `series` is its name, which a later binary may have left.
     """
     if version > THIS_SERIES.version:
-        later = f"dwd {series}" if series else "a later dwd"
+        later = f"dwd {series}" if series else "a newer dwd"
         raise VersionRefused(
             "release.finalized",
-            f"{what} is finalised at {later} (active version {version}), and dwd {THIS} runs only clusters up to"
-            f" {THIS_SERIES.name}",
-            hint=f"run {later}; `dwctl upgrade rollback` says whether there is a way back",
+            (
+                f"{what} is finalized at {later} (active version {version}), but dwd {THIS} supports only "
+                f"clusters up to {THIS_SERIES.name}"
+            ),
+            hint=f"run {later}; `dwctl upgrade rollback` shows whether a rollback is possible",
         )

@@ -28,10 +28,10 @@ def kept_remark(
 ) -> str:
     """Returns the text as it is kept, `without_secrets`. Raises InvalidArgument with that code."""
     if required and not text.strip():
-        raise InvalidArgument(code, f"this needs {what}", hint="say --reason")
+        raise InvalidArgument(code, f"{what} is required", hint="pass --reason")
     if len(text) > most or not text.isprintable():
-        message = f"{what} is one line of at most {most} characters"
-        raise InvalidArgument(code, message, hint="name a ticket, and tell the rest there")
+        message = f"{what} must be one line of at most {most} characters"
+        raise InvalidArgument(code, message, hint="refer to a ticket, and put the details there")
     return without_secrets(text)[:most]
 
 

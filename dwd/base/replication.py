@@ -163,7 +163,9 @@ def parse_consistency(text: str) -> Consistency:
     try:
         return Consistency(name)
     except ValueError:
-        raise InvalidArgument("geo.invalid_level", f"{text[:32]!r} is no consistency: choose from {offered}") from None
+        raise InvalidArgument(
+            "geo.invalid_level", f"invalid consistency level {text[:32]!r}: choose from {offered}"
+        ) from None
 
 
 def encode_replication(replication: Replication) -> bytes:
@@ -184,5 +186,5 @@ def decode_replication(document: bytes) -> Replication:
         return Replication(**{**said, **{name: kind(said[name]) for name, kind in kinds.items()}})
     except (ValueError, TypeError, KeyError) as error:
         raise VersionRefused(
-            "geo.settings_unknown", "a bucket's settings of replication cannot be read", hint="upgrade this region"
+            "geo.settings_unknown", "cannot read a bucket's replication settings", hint="upgrade this region"
         ) from error

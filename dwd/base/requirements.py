@@ -32,7 +32,10 @@ def refuse_unsupported() -> None:
     if faults := list(interpreter_faults()):
         code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
     elif faults := list(dependency_faults(sys.path)):
-        code, hint = "install.dependency", f"install dwd again with `{sys.executable} -m pip`, which picks the versions"
+        code, hint = (
+            "install.dependency",
+            f"reinstall dwd with `{sys.executable} -m pip`, which selects compatible versions",
+        )
     else:
         return
     sys.stderr.write(f"error: {'; '.join(faults)} ({code})\n  next: {hint}\n")
@@ -41,11 +44,11 @@ def refuse_unsupported() -> None:
 
 def interpreter_faults() -> Iterator[str]:
     if sys.implementation.name != "cpython":
-        yield f"dwd needs CPython, and this is {sys.implementation.name}"
+        yield f"dwd needs CPython, but this is {sys.implementation.name}"
     if sys.version_info < PYTHON_MIN:
         yield f"Python {sys.version_info[0]}.{sys.version_info[1]} is too old"
     if "t" in getattr(sys, "abiflags", ""):
-        yield "this is a free-threaded build of Python, and dwd relies on the global interpreter lock"
+        yield "this is a free-threaded build of Python, but dwd relies on the global interpreter lock"
     for module, name in OPTIONAL_MODULES.items():
         if find_spec(module) is None:
             yield f"this Python was built without {name} (the module {module})"
@@ -63,7 +66,7 @@ def dependency_faults(directories: Sequence[str]) -> Iterator[str]:
         if not version:
             yield f"{name} is not installed"
         elif not all(_COMPARISONS[how](_numbers(version), _numbers(bound)) for how, bound in _BOUND.findall(bounds)):
-            yield f"{name} {version} is installed, and dwd needs {name}{bounds}"
+            yield f"{name} {version} is installed, but dwd needs {name}{bounds}"
 
 
 def _distributions(directories: Sequence[str]) -> dict[str, str]:

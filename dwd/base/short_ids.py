@@ -22,15 +22,17 @@ def chosen_id(wanted: str, known: Mapping[str, str], *, what: str, see: str) -> 
         return text
     found = sorted(known_id for known_id in known if text and known_id.startswith(text))
     if not found:
-        raise NotFound(f"{what}.not_found", f"no {what} {wanted[:63]!r}", hint=f"`{see}` shows them")
+        raise NotFound(f"{what}.not_found", f"{what} {wanted[:63]!r} not found", hint=f"run `{see}` to list them")
     if len(text) < SHORT_CHARS_MIN:
         raise InvalidArgument(
-            f"{what}.short_id", f"{text!r} is too little of an id", hint=f"say at least {SHORT_CHARS_MIN} characters"
+            f"{what}.short_id",
+            f"the ID prefix {text!r} is too short",
+            hint=f"specify at least {SHORT_CHARS_MIN} characters",
         )
     if len(found) > 1:
         listed = ", ".join(f"{one} ({known[one]})" if known[one] else one for one in found[:LISTED_MAX])
         more = f" and {len(found) - LISTED_MAX} more" if len(found) > LISTED_MAX else ""
         raise InvalidArgument(
-            f"{what}.ambiguous", f"{len(found)} of them begin with {text}: {listed}{more}", hint="say more of the id"
+            f"{what}.ambiguous", f"{len(found)} IDs start with {text}: {listed}{more}", hint="specify a longer prefix"
         )
     return found[0]

@@ -27,7 +27,7 @@ def identifier(name: str) -> str:
     if not 0 < len(name) <= IDENTIFIER_CHARACTERS_MAX or _UNSAFE.search(name):
         raise InvalidArgument(
             "sql.invalid_name",
-            "this cannot be the name of a table or a column",
+            "invalid table or column name",
             hint=f"use 1 to {IDENTIFIER_CHARACTERS_MAX} characters, and no control characters",
         )
     return '"' + name.replace('"', '""') + '"'

@@ -14,7 +14,7 @@ def parse_toml(text: str) -> dict[str, Any]:
     except tomllib.TOMLDecodeError:
         raise
     except RecursionError:
-        raise ValueError("it is nested too deeply") from None
+        raise ValueError("nesting is too deep") from None
     except ValueError:
         raise ValueError("a number has too many digits") from None
     return found

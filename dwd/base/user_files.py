@@ -57,7 +57,7 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
     text = content.decode(_encoding(content), "ignore")
     text = _unix_lines(text.translate(dict.fromkeys(map(ord, f"{_MARK}{_END_OF_FILE}\0\ufffd"))))
     if required and not text.strip():
-        raise OSError(errno.ENODATA, "it is empty")
+        raise OSError(errno.ENODATA, "the file is empty")
     return text.encode()
 
 
@@ -75,9 +75,9 @@ def read_secret(source: Source, *, whole: bool = False) -> str:
                 content += stream.read(BYTES_MAX)
         secret = _unix_lines(decode(_bounded(content, BYTES_MAX))).partition("\n")[0].strip()
     if not secret.strip():
-        raise OSError(errno.ENODATA, "it is empty" if whole else "its first line is empty")
+        raise OSError(errno.ENODATA, "the file is empty" if whole else "the first line is empty")
     if "\ufffd" in secret:
-        raise OSError(errno.EILSEQ, "an editor has replaced a character of it; write it again as UTF-8")
+        raise OSError(errno.EILSEQ, "an editor replaced one of its characters; write the file again as UTF-8")
     return secret
 
 
@@ -91,7 +91,7 @@ def decode(content: bytes) -> str:
     except UnicodeDecodeError as error:
         good = content[: error.start].decode(encoding)
     line = _unix_lines(good).count("\n") + 1
-    raise OSError(errno.EILSEQ, f"it is not {encoding[:6].upper()} in line {line}; save it as UTF-8")
+    raise OSError(errno.EILSEQ, f"line {line} is not valid {encoding[:6].upper()}; save the file as UTF-8")
 
 
 def _opened(source: Source) -> AbstractContextManager[BinaryIO]:
@@ -99,7 +99,7 @@ def _opened(source: Source) -> AbstractContextManager[BinaryIO]:
         try:
             return Path(source).open("rb")
         except ValueError:
-            raise OSError(errno.EINVAL, "no file can have that name") from None
+            raise OSError(errno.EINVAL, "invalid file name") from None
     if isinstance(sys.stdin, io.StringIO):
         return io.BytesIO(sys.stdin.read().encode())
     if not hasattr(sys.stdin, "buffer"):
@@ -114,7 +114,7 @@ def _encoding(content: bytes) -> str:
 
 def _bounded(content: bytes, bytes_max: int) -> bytes:
     if len(content) > bytes_max:
-        raise OSError(errno.EFBIG, f"it is too large: the limit is {format_bytes(bytes_max)}")
+        raise OSError(errno.EFBIG, f"the file is too large: the limit is {format_bytes(bytes_max)}")
     return content
 
 

@@ -47,7 +47,7 @@ def decode(encoded: bytes) -> DwError:
         kind = KINDS.get(document["kind"], DwError)
         return kind(document["code"], document["message"], hint=document["hint"], **document["fields"])
     except (ValueError, KeyError, TypeError):
-        return DwError("rpc.unreadable_error", "the node answered with an error that cannot be read")
+        return DwError("rpc.unreadable_error", "the node returned an error that cannot be decoded")
 
 
 def _json(document: dict[str, object]) -> bytes:

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(
     name="dwd",
-    help="The daemon of a dwd storage cluster. Operate it with dwctl.",
+    help="Run a node of a dwd storage cluster. Use dwctl to manage the cluster.",
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
@@ -64,34 +64,32 @@ def options(
         ),
     ] = False,
 ) -> None:
-    """The daemon of a dwd storage cluster. Operate it with dwctl."""
+    """Run a node of a dwd storage cluster. Use dwctl to manage the cluster."""
 
 
 @app.command()
 def init(
     *,
     config: ConfigOption = None,
-    cluster_name: Annotated[str, typer.Option(help="What people call the cluster.")] = "dwd",
+    cluster_name: Annotated[str, typer.Option(help="Cluster name.")] = "dwd",
     operator_dir: Annotated[
-        Path | None, typer.Option(help="Where the first operator's certificate goes; default: beside identity_dir.")
+        Path | None, typer.Option(help="Directory for the first operator's certificate; default: next to identity_dir.")
     ] = None,
     shards: Annotated[
         int,
-        typer.Option(
-            min=1, max=1024, help="Groups that object metadata begins spread over, by bucket name; later it is fixed."
-        ),
+        typer.Option(min=1, max=1024, help="Initial number of metadata shards, by bucket name. Set only at creation."),
     ] = 1,
-    from_backup: Annotated[str, typer.Option(help="Restore this repository: a directory, or s3://bucket/prefix.")] = "",
-    identity: Annotated[Path | None, typer.Option(help="The identity file that opens the repository.")] = None,
-    at: Annotated[str, typer.Option(help="The instant to restore, like 2026-11-30T21:40:05Z; default: latest.")] = "",
-    backup: Annotated[str, typer.Option(help="A backup to restore, like b17, instead of an instant.")] = "",
-    policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
-    wait_for_nodes: Annotated[int, typer.Option(min=1, help="Begin the restore once so many nodes store data.")] = 1,
-    instant: Annotated[bool, typer.Option("--instant", help="Be ready while objects are still restored.")] = False,
-    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
+    from_backup: Annotated[str, typer.Option(help="Repository to restore: a directory, or s3://bucket/prefix.")] = "",
+    identity: Annotated[Path | None, typer.Option(help="Identity file that decrypts the repository.")] = None,
+    at: Annotated[str, typer.Option(help="Point in time to restore, like 2026-11-30T21:40:05Z; default: latest.")] = "",
+    backup: Annotated[str, typer.Option(help="Backup to restore, like b17, instead of a point in time.")] = "",
+    policy: Annotated[str, typer.Option(help="Use only backups of this policy.")] = "",
+    wait_for_nodes: Annotated[int, typer.Option(min=1, help="Start the restore once this many nodes store data.")] = 1,
+    instant: Annotated[bool, typer.Option("--instant", help="Serve requests during the restore.")] = False,
+    drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
     as_json: JsonFlag = False,
 ) -> None:
-    """Create a cluster: its id, certificate authority, first operator and first access key. Starts nothing."""
+    """Create a cluster with its ID, CA, first operator and first access key. Does not start the daemon."""
     with importing():
         from dwd.node.config.load import load
         from dwd.node.setup.initialise import initialise
@@ -120,7 +118,7 @@ def init(
     )
     _tell_of(made, cluster_name, settings.node.name, config, as_json=as_json)
     if order and not as_json:
-        say(f"the restore begins once the layout has {wait_for_nodes} of the nodes; see `dwctl job list`")
+        say(f"the restore starts once the layout includes {wait_for_nodes} of the nodes; see `dwctl job list`")
 
 
 def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path | None, *, as_json: bool) -> None:
@@ -147,11 +145,13 @@ def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path 
 
 @app.command()
 def join(
-    token: Annotated[str, typer.Argument(help="From `dwctl node join-token`; - reads it from standard input.")],
+    token: Annotated[
+        str, typer.Argument(help="Token from `dwctl node join-token`, or - to read it from standard input.")
+    ],
     config: ConfigOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Make this machine a node of the cluster that issued the token. Starts nothing; repeating it is safe."""
+    """Join this machine to the cluster that issued the token. Does not start the daemon. Safe to repeat."""
     with importing():
         from dwd.base.ids import hex_id
         from dwd.node.config.load import load
@@ -162,8 +162,8 @@ def join(
     try:
         text = read_secret(token) if token == STANDARD_INPUT else token
     except OSError as error:
-        message = f"standard input holds no token: {error.strerror}"
-        raise InvalidArgument("token.malformed", message, hint="`dwctl node join-token` makes one") from None
+        message = f"cannot read a token from standard input: {error.strerror}"
+        raise InvalidArgument("token.malformed", message, hint="create one with `dwctl node join-token`") from None
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
     named = f" --config {shell_word(config)}" if config else ""
@@ -195,17 +195,21 @@ def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--st
 def recover(
     config: ConfigOption = None,
     clock_is_right: Annotated[
-        bool, typer.Option("--clock-is-right", help="The machine was off for more than a year; its clock is set.")
+        bool,
+        typer.Option(
+            "--clock-is-right",
+            help="Confirm that the clock is correct although the machine was off for more than a year.",
+        ),
     ] = False,
     as_json: JsonFlag = False,
 ) -> None:
-    """Give this node a certificate for a day, when those of its cluster ran out while the machines were off.
+    """Issue a one-day certificate for this node after the cluster's certificates expired while it was off.
 
-    Run it as root or as the daemon's user, with the daemon stopped, on as many nodes as make a quorum.
+    Run it as root or as the daemon's user, with the daemon stopped, on enough nodes to form a quorum.
 
-    Then start the daemons: they renew their certificates by themselves.
+    Then start the daemons. They renew their certificates automatically.
 
-    It is recorded in identity_dir and in the daemon's log.
+    The recovery is recorded in identity_dir and in the daemon's log.
     """
     from datetime import UTC, datetime
 
@@ -227,26 +231,26 @@ def recover(
         "checked": list(done.checked),
     }
     named = f" --config {shell_word(config)}" if config else ""
-    lines = [f"node {facts['node_id']} has a certificate until {until:%Y-%m-%d %H:%M} UTC", *done.checked]
+    lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *done.checked]
     say(
         json.dumps(facts)
         if as_json
         else "\n  ".join(lines)
-        + f"\nnext: the same on as many nodes as make a quorum, then dwd run{named} on each: they renew by themselves"
+        + f"\nnext: repeat this on enough nodes for a quorum, then dwd run{named} on each; they renew automatically"
     )
 
 
 @app.command("operator-issue")
 def operator_issue(
-    name: Annotated[str, typer.Argument(help="The operator, a known one or a new one.")],
-    out: Annotated[Path, typer.Option("--out", "-o", help="Its directory; a key that lies there is kept.")],
-    role: Annotated[str, typer.Option(help="admin, operator, auditor or backup; default: the role it has.")] = "",
+    name: Annotated[str, typer.Argument(help="Name of a new or existing operator.")],
+    out: Annotated[Path, typer.Option("--out", "-o", help="Operator directory; an existing key in it is kept.")],
+    role: Annotated[str, typer.Option(help="admin, operator, auditor or backup; default: the current role.")] = "",
     config: ConfigOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Give an operator whose certificate ran out or was lost a new one, through the daemon that runs here.
+    """Replace an operator's expired or lost certificate, using the local daemon.
 
-    Run it on a node as root or as the daemon's user: it proves itself with the node's key.
+    Run it on a node as root or as the daemon's user. It authenticates with the node's key.
     """
     from dwd.node.config.load import load
     from dwd.node.identity.operator_issue import issue
@@ -258,13 +262,16 @@ def operator_issue(
     say(
         json.dumps(facts)
         if as_json
-        else f"operator {made.name} has a certificate as {made.role}\nnext: dwctl context use {shell_word(out)}"
+        else (
+            f"issued a certificate for operator {made.name} with role {made.role}\nnext: dwctl context use "
+            f"{shell_word(out)}"
+        )
     )
 
 
 @app.command("check-config")
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
-    """Say everything that is wrong with the settings and with what they point at; exit 2 if anything is."""
+    """Check the settings and the files and addresses in them. Lists all errors, and exits 2 if there are any."""
     from dwd.node.config.descriptors import described, fd_budget
     from dwd.node.config.faults import refuse
     from dwd.node.config.load import load_with_faults
@@ -284,17 +291,17 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
             say(f"warning: {warning}")
         for fault in faults:
             say(str(fault))
-        about = config or "no file given: the defaults and DWD_ variables"
-        count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
+        about = config or "defaults and DWD_ variables (no file specified)"
+        count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
         say(described(fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
-        say(f"{about}: {count}" if faults else f"{about}: the settings are good")
+        say(f"{about}: {count}" if faults else f"{about}: the settings are valid")
     if faults:
         raise typer.Exit(Exit.USAGE)
 
 
 @app.command("config")
 def show_config() -> None:
-    """Print a settings file that explains every key, with the defaults."""
+    """Print a settings file with the description and default of every key."""
     from dwd.node.config.document import document
 
     say(document().rstrip("\n"))

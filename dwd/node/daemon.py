@@ -131,17 +131,17 @@ class Daemon:
     def _fail(self, error: BaseException) -> None:
         if self.failure is None:
             self.failure = error
-            _log.critical("this node must stop", error=str(error), exc_info=error)
+            _log.critical("fatal error, stopping this node", error=str(error), exc_info=error)
         self._on_stop()
 
     def _task_failed(self, name: str, error: BaseException) -> None:
-        _log.error("a task of the node failed", task=name)
+        _log.error("a node task failed", task=name)
         self._fail(error)
 
     async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
         while not listeners.context.health.started().passed:  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)
-        self._notifier.ready(f"node {node_context.settings.node.name} serves S3 on {listeners.addresses.s3}")
+        self._notifier.ready(f"node {node_context.settings.node.name} is serving S3 on {listeners.addresses.s3}")
         _log.info("ready")
 
     async def _ping(self) -> None:

@@ -53,7 +53,7 @@ def run_daemon(
     pin_package()
     _say_descriptors(settings, prepare_process(settings))
     for name in former:
-        _log.warning("a setting has a former name", setting=name.found, now=name.now, hint=name.fault.hint)
+        _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ)))
@@ -65,7 +65,7 @@ def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
     facts |= {"s3": found.s3, "grpc": found.grpc, "admin": found.admin}
     if found.short:
         hint = "raise LimitNOFILE (systemd) or the hard limit of ulimit -n"
-        _log.warning("too few file descriptors for all connections that the settings allow", hint=hint, **facts)
+        _log.warning("too few file descriptors for the configured connection limits", hint=hint, **facts)
     else:
         _log.info("file descriptors", **facts)
 

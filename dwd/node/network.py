@@ -33,14 +33,14 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 OPERATORS_LEFT = gauge(
     "dwd.operators.certificate.left",
-    "Until the certificate of an operator in force ends",
+    "Time until the certificate of an active operator expires",
     "s",
     labels=("operator",),
     needed_by=Audience.ON_CALL,
 )
 DETOURS = gauge(
     "dwd.rpc.detour",
-    "1 for each node that this one does not reach directly, by route: indirect, small-packets",
+    "1 for each node that this node cannot reach directly, by route: indirect, small-packets",
     "{route}",
     labels=("peer", "route"),
     needed_by=Audience.ON_CALL,
@@ -166,7 +166,7 @@ class Network:
             if self.membership.admit_operators(view.operators()):
                 ended = self.server.close_denied()
                 if ended:
-                    _log.info("ended streams of operators who are not admitted any more", streams=ended)
+                    _log.info("closed the streams of operators who no longer have access", streams=ended)
 
         self.membership.go_by(freshness.require)
         view.watch(changed)
@@ -182,7 +182,7 @@ def _bulk_listener(node_context: NodeContext) -> BulkListener | None:
     rpc = node_context.settings.rpc
     if rpc.bulk is BulkMode.OFF:
         return None
-    _log.warning("fragments travel between nodes without TLS", setting="rpc.bulk")
+    _log.warning("fragments are sent between nodes without TLS", setting="rpc.bulk")
     return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port)
 
 

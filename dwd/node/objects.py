@@ -76,4 +76,4 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
 def _read_failed(name: str, error: BaseException) -> None:
     """Log a block that could not be read ahead, if that is a defect: whoever streams the object is told anyway."""
     if not isinstance(error, DwError):
-        _log.error("reading ahead failed", task=name, exc_info=error)
+        _log.error("read-ahead failed", task=name, exc_info=error)

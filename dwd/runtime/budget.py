@@ -210,7 +210,7 @@ class ByteBudget:
 
     async def _wait(self, size: int, deadline: float, line: Hashable) -> None:
         if self._waiting >= self._waiting_max:
-            raise Busy("budget.queue_full", f"{self._name}: {self._waiting} requests wait for their turn")
+            raise Busy("budget.queue_full", f"{self._name}: the queue is full, {self._waiting} requests are waiting")
         turn: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         waiter = _Waiter(size, turn)
         self._lines.setdefault(line, deque()).append(waiter)
@@ -227,7 +227,7 @@ class ByteBudget:
             else:
                 self._forget(waiter, line)
             if isinstance(error, TimeoutError):
-                raise Busy("budget.no_turn", f"{self._name}: no turn came in time", hint="try again later") from error
+                raise Busy("budget.no_turn", f"{self._name}: timed out in the queue", hint="retry later") from error
             raise
         self._adapt(self._clock.monotonic() - granted_at)
 

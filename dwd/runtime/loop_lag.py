@@ -22,7 +22,7 @@ BLOCKED_SECONDS = 1.0
 """A delay worth a log line: the order of an election timeout."""
 
 _LAG = metrics.histogram(
-    "dwd.runtime.loop.lag", "Delay of the event loop in running a due callback", "s", needed_by=Audience.ON_CALL
+    "dwd.runtime.loop.lag", "Delay of the event loop in running a scheduled callback", "s", needed_by=Audience.ON_CALL
 )
 _log = structlog.get_logger("dwd.runtime")
 

@@ -134,7 +134,7 @@ class OsFiles:
 
     def make_directory(self, path: Path) -> None:
         missing = [part for part in (path, *path.parents) if not portable.exists(part)]
-        with _translating("making directory", path):
+        with _translating("creating directory", path):
             for part in reversed(missing):
                 part.mkdir(exist_ok=True)
                 self.sync_directory(part.parent)

@@ -28,7 +28,7 @@ class TokenBucket:
 
     def __init__(self, clock: Clock, *, rate: float, burst: float) -> None:
         if rate <= 0 or burst <= 0:
-            raise InvariantViolation("a token bucket's rate and burst are positive", rate=rate, burst=burst)
+            raise InvariantViolation("a token bucket's rate and burst must be positive", rate=rate, burst=burst)
         self._clock = clock
         self._rate = rate
         self._burst = burst
@@ -47,7 +47,7 @@ class TokenBucket:
     def set_rate(self, *, rate: float, burst: float) -> None:
         """New figures from now on; what has collected stays, up to the new burst."""
         if rate <= 0 or burst <= 0:
-            raise InvariantViolation("a token bucket's rate and burst are positive", rate=rate, burst=burst)
+            raise InvariantViolation("a token bucket's rate and burst must be positive", rate=rate, burst=burst)
         self._fill()
         self._rate = rate
         self._burst = burst

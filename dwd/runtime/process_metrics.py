@@ -20,7 +20,7 @@ from dwd.runtime.processes import resident_bytes
 
 _CPU = counter(
     "dwd.process.cpu",
-    "Processor time of the daemon and its gateway workers",
+    "CPU time of the daemon and its gateway workers",
     "s",
     labels=("mode",),
     needed_by=Audience.PLANNERS,
@@ -28,15 +28,18 @@ _CPU = counter(
 _MEMORY = gauge("dwd.process.memory", "Resident memory of the process", "By", needed_by=Audience.ON_CALL)
 _OPEN = gauge("dwd.process.descriptors.open", "Open file descriptors", "{descriptor}", needed_by=Audience.ON_CALL)
 _LIMIT = gauge(
-    "dwd.process.descriptors.limit", "File descriptors that may be open", "{descriptor}", needed_by=Audience.ON_CALL
+    "dwd.process.descriptors.limit",
+    "Maximum number of open file descriptors",
+    "{descriptor}",
+    needed_by=Audience.ON_CALL,
 )
 _THREADS = gauge(
-    "dwd.process.threads", "Threads of the process, native ones too", "{thread}", needed_by=Audience.DEVELOPERS
+    "dwd.process.threads", "Threads of the process, including native threads", "{thread}", needed_by=Audience.DEVELOPERS
 )
 _UPTIME = gauge("dwd.process.uptime", "Time since the process started", "s", needed_by=Audience.ON_CALL)
 STARTS = counter(
     "dwd.process.starts",
-    "Starts of the daemon. Only the history adds them up: Prometheus sees 1 from each process",
+    "Daemon starts. Only the built-in history sums them; Prometheus sees 1 from each process",
     "{start}",
     needed_by=Audience.ON_CALL,
 )
@@ -70,11 +73,11 @@ def _standard_metrics(started_unix_seconds: float) -> list[Instrument]:
         "collections": ("Collections of this generation", "collections"),
     }
     return [
-        _counter("process_cpu_seconds", "User and system processor time", lambda: sum(os.times()[:2])),
+        _counter("process_cpu_seconds", "User and system CPU time", lambda: sum(os.times()[:2])),
         _gauge("process_resident_memory_bytes", "Resident memory", _resident_bytes),
         _gauge("process_virtual_memory_bytes", "Virtual memory", _virtual_bytes),
         _gauge("process_open_fds", "Open file descriptors", _open_descriptors),
-        _gauge("process_max_fds", "File descriptors that may be open", _descriptors_max),
+        _gauge("process_max_fds", "Maximum number of open file descriptors", _descriptors_max),
         _gauge("process_start_time_seconds", "Unix time at which the process started", lambda: started_unix_seconds),
         *(
             _counter(f"python_gc_{name}", description, partial(_by_generation, figure), labels=("generation",))

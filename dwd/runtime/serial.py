@@ -90,7 +90,7 @@ class ThreadLane:
 
     def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._last is not None:
-            raise Unavailable("runtime.lane_closed", f"{self._name} takes no more work")
+            raise Unavailable("runtime.lane_closed", f"{self._name} is closed and accepts no more work")
         return self._add(work)
 
     def close(self, last: Callable[[], object]) -> None:
@@ -137,7 +137,7 @@ class ThreadLane:
     def _ended(self, last: asyncio.Future[Any]) -> None:
         error = None if last.cancelled() else last.exception()
         if error is not None:
-            _log.warning("the last work of a lane failed", lane=self._name, error=repr(error))
+            _log.warning("the final task of a work queue failed", lane=self._name, error=repr(error))
 
 
 def _settle(future: asyncio.Future[Any], result: Any, failure: BaseException | None) -> None:

@@ -45,10 +45,10 @@ _MEANINGS = {
     errno.EROFS: Meaning.READ_ONLY,
 }
 _LACKING = {
-    errno.EMFILE: ("this process has no file descriptor left", "raise LimitNOFILE (systemd) or ulimit -n"),
-    errno.ENFILE: ("this machine has no file handle left", "raise fs.file-max"),
+    errno.EMFILE: ("this process is out of file descriptors", "raise LimitNOFILE (systemd) or ulimit -n"),
+    errno.ENFILE: ("this machine is out of file handles", "raise fs.file-max"),
 }
-_NO_MEMORY = ("this machine lacks memory", "see what uses it, or lower [limits]")
+_NO_MEMORY = ("this machine is out of memory", "check the memory usage, or lower [limits]")
 
 
 def meaning(number: int | None) -> Meaning:

@@ -70,7 +70,7 @@ class Tasks:
         _, stuck = await asyncio.wait(waiting, timeout=self._close_seconds)
         for task in stuck:
             self._on_failure(
-                task.get_name(), TimeoutError(f"did not end within {self._close_seconds:g} s of its cancel")
+                task.get_name(), TimeoutError(f"did not stop within {self._close_seconds:g} s of being cancelled")
             )
 
     async def __aenter__(self) -> Self:

@@ -40,14 +40,14 @@ back-off, in which a restart or an election ends.
 
 _RUNS = metrics.counter(
     "dwd.runtime.worker.runs",
-    "Pieces of background work, by outcome",
+    "Background worker runs, by outcome",
     "{run}",
     labels=("worker", "outcome"),
     needed_by=Audience.ON_CALL,
 )
 _SECONDS = metrics.histogram(
     "dwd.runtime.worker.duration",
-    "Time of one piece of background work",
+    "Duration of one background worker run",
     "s",
     labels=("worker",),
     needed_by=Audience.DEVELOPERS,
@@ -77,7 +77,7 @@ class WorkerStatus:
     name: str
     state: WorkerState
     pace: float
-    """Seconds of rest for each second of work."""
+    """Seconds to pause per second of work."""
     runs: int
     failures: int
     failures_in_row: int
@@ -102,7 +102,7 @@ class WorkerRunner:
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
         """Start running `worker`. Raises InvariantViolation when the name is taken."""
         if worker.name in self._runs:
-            raise InvariantViolation(f"two workers are called {worker.name}")
+            raise InvariantViolation(f"duplicate worker name {worker.name}")
         run = _Run(worker=worker, pacer=Pacer(pace))
         run.task = self._tasks.spawn(self._loop(run), name=worker.name)
         self._runs[worker.name] = run
@@ -148,7 +148,7 @@ class WorkerRunner:
         run = self._runs.get(name)
         if run is None:
             raise NotFound(
-                "worker.not_found", f"no worker is called {name[:80]!r}", hint="`dwctl worker list` names them"
+                "worker.not_found", f"worker {name[:80]!r} not found", hint="run `dwctl worker list` to see the workers"
             )
         return run
 
@@ -184,13 +184,13 @@ class WorkerRunner:
         except DwError as error:
             run.failed(error, self._clock.unix_ms())
             if _passes(error) and run.failures_in_row <= QUIET_FAILURES:
-                _log.debug("worker waits", worker=run.worker.name, code=error.code, error=error.message)
+                _log.debug("worker is waiting", worker=run.worker.name, code=error.code, error=error.message)
             else:
                 _log.warning("worker failed", worker=run.worker.name, code=error.code, error=error.message)
             return None
         except Exception as error:  # noqa: BLE001 - a bug in one worker must neither end it nor be silent
             run.failed(error, self._clock.unix_ms())
-            _log.exception("worker met an unexpected error", worker=run.worker.name)
+            _log.exception("worker failed with an unexpected error", worker=run.worker.name)
             return None
         run.failures_in_row = 0
         _RUNS.add(worker=run.worker.name, outcome=progress.value)

@@ -23,22 +23,24 @@ _FAILED = line("gateway.requests", status="5..").over(_REQUESTS)
 _FULL = line("devices.used").over(line("devices.capacity"))
 _THROUGHPUT = panel(
     "Throughput",
-    "Bytes of bodies that clients sent and were sent.",
+    "Request and response body bytes.",
     line("gateway.received", "in"),
     line("gateway.sent", "out"),
 )
 _LATENCY = panel(
-    "Latency", "From the head of an S3 request to the end of its answer.", *percentiles("gateway.request.duration")
+    "Latency",
+    "Time from the headers of an S3 request to the end of its response.",
+    *percentiles("gateway.request.duration"),
 )
 _BY_STATUS = panel(
     "Requests by status",
-    "S3 requests. A 4xx is the caller's fault, and a 5xx the cluster's.",
+    "S3 requests. 4xx is a client error, and 5xx a server error.",
     line("gateway.requests", by="status"),
     look=Look.STACKED,
 )
 _BUDGETS = panel(
     "Error budget left",
-    "Of the last 30 days. `dwctl slo explain NAME` says what consumed it.",
+    "Over the last 30 days. `dwctl slo explain NAME` shows what consumed it.",
     line("slo.budget.left", by="objective", combine=MIN, of_leader=True),
     look=Look.BARS,
     unit=SHARE,
@@ -48,54 +50,54 @@ _BUDGETS = panel(
 OVERVIEW = Board(
     name="overview",
     title="Overview",
-    meaning="Whether anything is wrong, and what clients see.",
+    meaning="Cluster health and client traffic.",
     rows={
         "Health": (
             number(
                 "Nodes down",
-                "As control's leader knows it. `dwctl why NODE` tells more.",
+                "As seen by the control group's leader. Run `dwctl why NODE` for details.",
                 line("cluster.member.down", of_leader=True),
                 limits=ANY_IS_BAD,
                 empty="no leader",
             ),
             number(
                 "Groups without leader",
-                "The most that any node sees. They take no writes. See `dwctl raft status`.",
+                "Highest count seen by any node. These groups accept no writes. See `dwctl raft status`.",
                 line("raft.leaderless", combine=MAX),
                 limits=ANY_IS_BAD,
             ),
             number(
                 "Blocks degraded",
-                "They lack a fragment, and can still be read. See `dwctl heal status`.",
+                "Blocks that are missing a fragment but still readable. See `dwctl heal status`.",
                 line("blocks.short", state="degraded", of_leader=True),
                 limits=ANY_IS_WORRYING,
             ),
             number(
                 "Blocks exposed",
-                "One more loss makes them unreadable.",
+                "Blocks that one more failure would make unreadable.",
                 line("blocks.short", state="exposed", of_leader=True),
                 limits=ANY_IS_BAD,
             ),
             number(
                 "Requests failing",
-                "The share of S3 requests that end in a 5xx.",
+                "Percentage of S3 requests that return 5xx.",
                 _FAILED,
                 unit=SHARE,
                 limits=((0, "green"), (0.001, "orange"), (0.01, "red")),
                 empty="no requests",
             ),
-            number("Capacity used", "Of all devices together.", _FULL, unit=SHARE, limits=FILLING),
+            number("Capacity used", "Across all devices.", _FULL, unit=SHARE, limits=FILLING),
         ),
         "Clients": (_BY_STATUS, _LATENCY, _THROUGHPUT),
         "Resources": (
             panel(
                 "Capacity",
-                "What fragments take on the devices, and what can still be written.",
+                "Space used by fragments, and space still available.",
                 line("devices.used", "used"),
                 line("devices.available", "available"),
                 look=Look.STACKED,
             ),
-            panel("Processor", "100 % is one core.", line("process.cpu", by="node")),
+            panel("CPU", "100 % is one core.", line("process.cpu", by="node")),
             _BUDGETS,
         ),
     },
@@ -111,42 +113,42 @@ S3 = Board(
             _BY_STATUS,
             _THROUGHPUT,
             panel(
-                "Failing, by node",
-                "The share of each gateway's requests that end in a 5xx.",
+                "Error rate by node",
+                "Percentage of each gateway's requests that return 5xx.",
                 line("gateway.requests", by="node", status="5..").over(line("gateway.requests", by="node")),
                 unit=SHARE,
             ),
             panel(
-                "Causes of failures",
-                "Errors that are not the caller's, by their code.",
+                "Failure causes",
+                "Server-side errors, by error code.",
                 line("objects.errors", by="code"),
                 empty="none",
             ),
             panel(
-                "Refused sign-ins",
-                "Wrong keys, tokens and signatures, by door.",
+                "Authentication failures",
+                "Invalid keys, tokens and signatures, by API.",
                 line("authentication.refused", by="door"),
                 empty="none",
             ),
         ),
         "Latency and saturation": (
             _LATENCY,
-            panel("p99 by operation", "At the gateway.", line("gateway.request.duration", by="operation")),
-            panel("Requests in flight", "Being served now.", line("gateway.in_flight", by="node")),
-            panel("Connections", "Open connections of clients.", line("connections.open", by="listener")),
+            panel("p99 by operation", "Measured at the gateway.", line("gateway.request.duration", by="operation")),
+            panel("Requests in flight", "Requests being served now.", line("gateway.in_flight", by="node")),
+            panel("Connections", "Open client connections.", line("connections.open", by="listener")),
         ),
-        "Buckets: the 100 busiest of each node, and the rest as other": (
+        "Buckets: the 100 busiest per node, with the rest grouped as other": (
             panel("Requests by bucket", "S3 requests.", line("gateway.bucket.requests", by="bucket")),
-            panel("p99 by bucket", "At the gateway.", line("gateway.bucket.request.duration", by="bucket")),
+            panel("p99 by bucket", "Measured at the gateway.", line("gateway.bucket.request.duration", by="bucket")),
             panel(
                 "Throughput by bucket",
-                "Bytes of bodies.",
+                "Request and response body bytes.",
                 line("gateway.bucket.received", "in", by="bucket"),
                 line("gateway.bucket.sent", "out", by="bucket"),
             ),
             panel(
                 "Refused and failed, by bucket",
-                "Refused is a 4xx, and failed a 5xx.",
+                "Refused means 4xx, and failed means 5xx.",
                 line("gateway.bucket.requests", by="bucket outcome", outcome="refused|failed"),
                 empty="none",
             ),
@@ -157,25 +159,25 @@ S3 = Board(
 SLOS = Board(
     name="slos",
     title="SLOs",
-    meaning="Objectives, their error budgets, and how fast those burn.",
+    meaning="Objectives, error budgets and burn rates.",
     rows={
         "Budgets": (
             _BUDGETS,
             panel(
                 "Budget left, as time",
-                "How long a complete failure could still last.",
+                "Length of a total outage that the remaining budget allows.",
                 line("slo.budget.time", by="objective", combine=MIN, of_leader=True),
                 look=Look.BARS,
             ),
             panel(
                 "Budget over time",
-                "The share that is left of the last 30 days' budget.",
+                "Remaining percentage of the 30-day error budget.",
                 line("slo.budget.left", by="objective", combine=MIN, of_leader=True),
                 unit=SHARE,
             ),
             panel(
-                "Attained",
-                "The good share of the last 30 days, beside each target.",
+                "Attainment",
+                "Attainment over the last 30 days, next to each target.",
                 line("slo.attained", by="objective", combine=MIN, of_leader=True),
                 line("slo.target", "target", by="objective", combine=MAX, of_leader=True),
                 unit=SHARE,
@@ -184,7 +186,7 @@ SLOS = Board(
         "Burn rate: 1 spends the budget in exactly 30 days": tuple(
             panel(
                 f"Burn over {windows}",
-                f"The lesser of the two windows. Above {limit:g} it raises an alert.",
+                f"The lower burn rate of the two windows. An alert fires above {limit:g}.",
                 line("slo.burn.sustained", by="objective", combine=MAX, of_leader=True, pair=pair),
             )
             for pair, windows, limit in (
@@ -193,11 +195,11 @@ SLOS = Board(
                 ("slow", "3 d and 6 h", 1),
             )
         ),
-        "What consumes it": (
-            panel("Requests failing", "The share of S3 requests that end in a 5xx.", _FAILED, unit=SHARE),
+        "Budget consumption": (
+            panel("Requests failing", "Percentage of S3 requests that return 5xx.", _FAILED, unit=SHARE),
             panel(
                 "Failed requests by node",
-                "In the chosen time.",
+                "In the selected time range.",
                 line("gateway.requests", read=Read.INCREASE, by="node", status="5.."),
                 look=Look.BARS,
                 empty="none",

@@ -27,7 +27,7 @@ def show(folder: Path) -> None:
     """Returns when Grafana ends, or at Ctrl-C. Raises DwError when no cluster answers."""
     grafana = shutil.which("grafana")
     if grafana is None or shutil.which("prometheus") is None:
-        print("The dashboards are in deploy/grafana. With grafana and prometheus on the PATH, this shows them too.")
+        print("The dashboards are in deploy/grafana. To preview them, put grafana and prometheus on the PATH.")
         return
     targets, port = targets_of(None), _free_port()
     homes = (os.environ.get("GF_PATHS_HOME"), Path(grafana).resolve().parents[1], *GRAFANA_HOMES)
@@ -46,12 +46,15 @@ def show(folder: Path) -> None:
             "GF_ANALYTICS_REPORTING_ENABLED": "false",
             "GF_LOG_LEVEL": "error",
         }
-        print(f"Open http://127.0.0.1:{port}/d/dwd-overview in a moment. Ctrl-C ends it.", flush=True)
+        print(f"Open http://127.0.0.1:{port}/d/dwd-overview in a moment. Press Ctrl-C to stop.", flush=True)
         with suppress(KeyboardInterrupt):
             ended = subprocess.run([grafana, "server", "--homepath", home], env=os.environ | settings, check=False)
             if ended.returncode:
-                hint = "if it did not find its files, set GF_PATHS_HOME to the folder that holds conf/defaults.ini"
-                raise Unavailable("dashboards.grafana", f"Grafana ended with code {ended.returncode}", hint=hint)
+                hint = (
+                    "if Grafana did not find its files, set GF_PATHS_HOME to the directory that contains "
+                    "conf/defaults.ini"
+                )
+                raise Unavailable("dashboards.grafana", f"Grafana exited with code {ended.returncode}", hint=hint)
 
 
 def targets_of(context: str | None) -> list[Target]:

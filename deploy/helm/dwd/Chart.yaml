@@ -1,6 +1,6 @@
 apiVersion: v2
 name: dwd
-description: "A distributed storage cluster that its operators can explain: S3 objects on Raft and erasure coding"
+description: "S3-compatible distributed object storage, built on Raft and erasure coding"
 type: application
 version: 1.2.0
 appVersion: 1.2.0

@@ -1,25 +1,25 @@
-# docs/how-to/kubernetes.md says how to install this chart. values.schema.json refuses unknown keys.
+# See docs/how-to/kubernetes.md to install this chart. values.schema.json rejects unknown keys.
 
 image:
-  # Where you pushed the image of deploy/docker/Dockerfile. Each tag is a release, like 1.1.0.
+  # Repository of the image built from deploy/docker/Dockerfile. Each tag is a release, like 1.1.0.
   repository: dwd
-  # Empty: the chart's appVersion. While upgrades.managed is true, only a new cluster goes by it.
+  # Empty: the chart's appVersion. While upgrades.managed is true, this applies only to a new cluster.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # Names of image pull Secrets.
   pullSecrets: []
 
 # One pod is one node. Six nodes allow the profile rs-4-2. Remove a node with dwctl before you lower this.
 replicas: 3
 
-# What people call the cluster. Empty: the name of the StatefulSet.
+# Cluster name. Empty: the name of the StatefulSet.
 clusterName: ""
-# Each region of a federation is a cluster, and so a release of this chart.
+# Each region of a federation is a separate cluster, with its own release of this chart.
 region: local
-# The label that names a machine's zone. Data is spread over zones first. Reading it takes a ClusterRole.
+# Label that contains a machine's zone. Data is spread over zones first. Reading the label requires a ClusterRole.
 # Empty: all nodes are in one zone.
 zoneLabel: topology.kubernetes.io/zone
-# The DNS domain of Kubernetes itself.
+# DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 # Listen on IPv6 as well as on IPv4.
 ipv6: false
@@ -27,25 +27,25 @@ ipv6: false
 # Sections and keys of dwd.toml, like {s3: {default_profile: rs-4-2}}. A change restarts the pods one by one.
 config: {}
 
-# The volume for identity, logs and metadata. It holds the objects too, unless there are devices.
-# Kubernetes lets neither this nor `devices` change later.
+# Volume for identity, logs and metadata. It also stores the objects, unless `devices` is set.
+# Kubernetes does not allow changing this or `devices` later.
 storage:
   size: 100Gi
   # Empty: the default class.
   className: ""
-# One more volume for each, like [{name: disk1, size: 4Ti, className: local}].
+# One additional volume per entry, like [{name: disk1, size: 4Ti, className: local}].
 devices: []
 
-# Certificates for S3 and REST. Among themselves, nodes always use the cluster's authority.
+# Certificates for S3 and REST. Traffic between nodes always uses the cluster's own CA.
 tls:
-  # own           the chart makes an authority and a certificate, and `helm upgrade` renews that in its last third
-  # cert-manager  issuerRef signs and renews
-  # secret        secretName holds tls.crt and tls.key
-  # none          plain HTTP, for a mesh that does TLS
+  # own           the chart creates a CA and a certificate; `helm upgrade` renews it in the last third of its lifetime
+  # cert-manager  the issuer in issuerRef signs and renews the certificate
+  # secret        the Secret in secretName contains tls.crt and tls.key
+  # none          plain HTTP, for a service mesh that handles TLS
   source: own
   issuerRef: {}
   secretName: ""
-  # More names for the certificate, beside those of the Service.
+  # Extra names for the certificate, in addition to those of the Service.
   dnsNames: []
 
 service:
@@ -54,30 +54,30 @@ service:
   annotations: {}
 
 upgrades:
-  # `dwctl upgrade` changes the release, with canary and rollback, and helm leaves the image's tag alone.
-  # False: helm changes it, and the pods get no right to their StatefulSet.
+  # `dwctl upgrade` changes the release, with canary and rollback, and Helm does not change the image tag.
+  # False: Helm changes the tag, and the pods get no permission to change their StatefulSet.
   managed: true
-  # Holds that right down to the tag and the update strategy. This takes a ValidatingAdmissionPolicy.
+  # Limits that permission to the tag and the update strategy. This requires a ValidatingAdmissionPolicy.
   admissionPolicy: true
 
 stop:
-  # A pod that is told to stop hands over what it leads, and serves this long while Services learn of it.
+  # A stopping pod transfers its leaderships, and keeps serving for this long while the Services are updated.
   noticeSeconds: 5
   # Then requests in progress have this long to finish.
   drainSeconds: 30
 
 networkPolicy:
   enabled: true
-  # Each is a list of peers, as a NetworkPolicy has them. An empty list lets nobody in.
-  # Who may call S3. The default is every pod of this namespace.
+  # Each is a list of NetworkPolicy peers. An empty list allows no access.
+  # Access to S3. The default is every pod of this namespace.
   clients:
     - podSelector: {}
-  # Who may call gRPC, beside the nodes: dwctl in other pods.
+  # Access to gRPC, in addition to the nodes, such as dwctl in other pods.
   operators: []
-  # Who may call REST, the console and /metrics. Name Prometheus here.
+  # Access to REST, the console and /metrics. Add Prometheus here.
   monitors: []
 
-# For the Prometheus Operator. `labels` are those by which your Prometheus selects.
+# For the Prometheus Operator. Set `labels` to match the selectors of your Prometheus.
 serviceMonitor:
   enabled: false
   interval: 15s
@@ -86,7 +86,7 @@ prometheusRule:
   enabled: false
   labels: {}
 
-# required: no two nodes share a machine. preferred: they may, which is only for trying dwd.
+# required: no two nodes share a machine. preferred: nodes may share a machine (for testing only).
 antiAffinity: required
 resources:
   requests: {cpu: "1", memory: 2Gi}

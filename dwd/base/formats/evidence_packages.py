@@ -48,11 +48,11 @@ def verify(stream: IO[bytes], signed: Signed, trail: Callable[[Iterator[bytes]],
             manifest = _manifest(archive, signed)
             _compare(archive, {one["name"]: one for one in manifest["members"]})
             if not _is_sealed(stream, signed):
-                raise _fault("repacked", "every member is as it was signed, but the file around them was changed")
+                raise _fault("repacked", "all files match the signed manifest, but the zip file itself was changed")
             with archive.open(TRAIL) as export:
                 trail(iter(lambda: export.read(MIB), b""))
     except (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OverflowError) as error:
-        raise _fault("damaged", "this is no whole zip file") from error
+        raise _fault("damaged", "the zip file is incomplete or corrupt") from error
     return manifest
 
 
@@ -70,34 +70,34 @@ class _Bounded:
 
     def read(self, count: int = -1) -> bytes:
         if count > MANIFEST_BYTES_MAX + MIB:
-            raise _fault("too_large", "the directory of the zip file is larger than any that dwd writes")
+            raise _fault("too_large", "the zip directory is larger than any that dwd writes")
         return self._stream.read(count if count >= 0 else MIB)
 
 
 def _manifest(archive: zipfile.ZipFile, signed: Signed) -> dict[str, Any]:
     names = Counter(one.orig_filename for one in archive.infolist())
     if doubled := [name for name, count in names.items() if count > 1]:
-        raise _fault("doubled", f"the package holds {_named(doubled)} more than once")
+        raise _fault("doubled", f"the package contains {_named(doubled)} more than once")
     if other := [one.filename for one in archive.infolist() if one.compress_type not in _METHODS]:
-        raise _fault("altered", f"{_named(other)} is packed by a method that dwd does not use")
+        raise _fault("altered", f"{_named(other)} uses a compression method that dwd does not use")
     if missing := {MANIFEST, SIGNATURE} - set(names):
-        raise _fault("missing", f"the package lacks {_named(missing)}")
+        raise _fault("missing", f"the package is missing {_named(missing)}")
     with archive.open(MANIFEST) as content, archive.open(SIGNATURE) as signature:
         body = content.read(MANIFEST_BYTES_MAX)
         if not signed(signature.read(SEAL_BYTES), MANIFEST_PREFIX + body):
-            raise _fault("signature", "the manifest was altered, or another key signed it")
+            raise _fault("signature", "the manifest was altered, or signed with another key")
     manifest: dict[str, Any] = json.loads(body)
     if manifest["format"] != FORMAT:
-        raise VersionRefused("evidence.format", "the package is of a later format", hint="use a newer dwctl")
+        raise VersionRefused("evidence.format", "the package has a newer format", hint="use a newer dwctl")
     return manifest
 
 
 def _compare(archive: zipfile.ZipFile, listed: dict[str, Any]) -> None:
     present = {one.orig_filename for one in archive.infolist()} - {MANIFEST, SIGNATURE}
     if missing := listed.keys() - present:
-        raise _fault("missing", f"the package lacks {_named(missing)}")
+        raise _fault("missing", f"the package is missing {_named(missing)}")
     if added := present - listed.keys():
-        raise _fault("added", f"the manifest does not name {_named(added)}")
+        raise _fault("added", f"the manifest does not list {_named(added)}")
     for name, member in listed.items():
         if archive.getinfo(name).file_size != member["size"] or _digest(archive, name) != member["sha256"]:
             raise _fault("altered", f"{name} was altered")
@@ -127,4 +127,6 @@ def _named(names: Iterable[str]) -> str:
 
 
 def _fault(code: str, message: str) -> Corrupt:
-    return Corrupt(f"evidence.{code}", message, hint="do not rely on it; check the key, and ask for the package again")
+    return Corrupt(
+        f"evidence.{code}", message, hint="do not trust this package; check the key, and request the package again"
+    )

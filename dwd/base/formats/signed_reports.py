@@ -45,7 +45,9 @@ def signature_of(content: bytes) -> tuple[bytes, bytes]:
             return bytes.fromhex(found[1].decode()), _message(form, body, version=1)
         if form == "pdf" and (found := _PDF_SIGNATURE.fullmatch(rest)):
             return bytes.fromhex(found[1].decode()), _message(form, body + found[2])
-    raise Corrupt("report.unsigned", "the file does not end with a signature", hint="fetch it anew from the cluster")
+    raise Corrupt(
+        "report.unsigned", "the file does not end with a signature", hint="download the report from the cluster again"
+    )
 
 
 def _whole(body: bytes, form: str, signature: bytes) -> bytes:

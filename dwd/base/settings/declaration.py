@@ -113,10 +113,10 @@ class Setting(Generic[T]):
         try:
             return self.kind.parse(text.strip())
         except (InvalidArgument, ValueError) as error:
-            message = f"{text[:40]!r} is no value of {self.name}"
+            message = f"{text[:40]!r} is not a valid value for {self.name}"
             if isinstance(error, InvalidArgument):
                 message += f": {error.message}"
-            raise InvalidArgument(code, message, hint=f"it takes {self.kind.allowed}") from None
+            raise InvalidArgument(code, message, hint=f"allowed: {self.kind.allowed}") from None
 
     def shown(self, text: str) -> str:
         """Returns a stored text as people read it, or as it is where it cannot be read."""
@@ -136,6 +136,9 @@ TIER = Setting(
     name="blocks.tier",
     kind=OneOf(TIERS),
     default=Tier.SMB,
-    affects="The customer tier gives other settings their defaults. It also decides how many losses new objects "
-    "survive in buckets whose profile is auto and that name no tier. Stored objects are not converted.",
+    affects=(
+        "The customer tier sets the defaults of other settings. It also sets how many failures new objects "
+        "survive in buckets that use profile auto and have no tier of their own. Existing objects are not "
+        "converted."
+    ),
 )

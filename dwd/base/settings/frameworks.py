@@ -18,8 +18,10 @@ ENABLED = {
         kind=SWITCH,
         default=False,
         per=Level.BUCKET,
-        affects=f"The doors refuse what {framework.label} forbids, and the cluster tests that they do. "
-        "Only `dwctl compliance enable` and `dwctl compliance disable` change it.",
+        affects=(
+            f"The APIs reject requests that {framework.label} forbids, and the cluster tests this enforcement. "
+            "Change it only with `dwctl compliance enable` and `dwctl compliance disable`."
+        ),
     )
     for framework in Framework
 }

@@ -84,7 +84,7 @@ class Proposal:
                 if why and not _ask(setting.contradiction, self.before, scope):
                     raise InvalidArgument(
                         "settings.contradiction",
-                        f"settings would contradict each other: {why}",
+                        f"the settings would conflict: {why}",
                         hint="change them together: `dwctl settings set NAME=VALUE NAME=VALUE`",
                         setting=setting.name,
                     )
@@ -93,7 +93,9 @@ class Proposal:
         """Raises InvalidArgument settings.ineffective for a value that is set here and would do nothing."""
         for setting, scope in self._stored:
             if self.edits.get(setting.key_in(scope)) and (why := _ask(setting.ineffective, self.after, scope)):
-                raise without_effect(setting, why, hint="change that first, or both in one `dwctl settings set`")
+                raise without_effect(
+                    setting, why, hint="change that setting first, or change both in one `dwctl settings set`"
+                )
 
 
 def without_effect(setting: AnySetting, why: str, *, hint: str) -> InvalidArgument:

@@ -138,12 +138,12 @@ def _claim(objective: Objective) -> str:
     bound = format_duration(objective.bound_seconds)
     match objective.indicator:
         case Indicator.AVAILABILITY:
-            return "of valid requests do not fail"
+            return "of valid requests succeed"
         case Indicator.LATENCY:
-            each = " for each MiB" if objective.request_class is RequestClass.LARGE else ""
+            each = " per MiB" if objective.request_class is RequestClass.LARGE else ""
             return f"of {objective.request_class} requests take at most {bound}{each}"
         case Indicator.EXPOSURE:
-            return "of the time, all data has its full redundancy"
+            return "of the time, all data is fully redundant"
         case Indicator.REPLICATION_LAG:
             return f"of the time, other regions are at most {bound} behind"
         case Indicator.DRILL_RTO | Indicator.DRILL_RPO:

@@ -113,13 +113,13 @@ def refused(
     name: str, rule: str, allowed: str, refusal: Refusal = PLAIN, text: str = "", **facts: FieldValue
 ) -> InvalidArgument:
     """The error of the field `name`, which did not take `text`."""
-    takes = f"{name} takes {allowed}"
+    takes = f"{name} accepts {allowed}"
     if refusal.repeats_as:
         facts[refusal.repeats_as] = text[:REPEATED_CHARACTERS_MAX]
     return InvalidArgument(
         refusal.code,
         refusal.message or takes,
-        hint=refusal.hint or (takes if refusal.message else f"`dwctl validate explain {name}` lists its rules"),
+        hint=refusal.hint or (takes if refusal.message else f"run `dwctl validate explain {name}` to see the rules"),
         **{**refusal.facts, **facts, "field": name, "rule": rule, "allowed": allowed},
     )
 
@@ -131,7 +131,7 @@ _declared: dict[str, Declared] = {}
 def declare(what: D) -> D:
     """Make `what` known to `dwctl validate`. Raises InvariantViolation for a name that another field has."""
     if _declared.setdefault(what.name, what) != what:
-        raise InvariantViolation(f"two fields are called {what.name}")
+        raise InvariantViolation(f"duplicate field name {what.name}")
     return what
 
 
@@ -145,6 +145,6 @@ def declared_as(name: str) -> Declared:
     found = _declared.get(name)
     if found is None:
         close = difflib.get_close_matches(name, _declared, n=3, cutoff=0.5)
-        hint = f"did you mean {' or '.join(close)}?" if close else "`dwctl validate explain` lists them"
-        raise NotFound("validation.no_such_field", f"there is no field {name[:64]!r}", hint=hint)
+        hint = f"did you mean {' or '.join(close)}?" if close else "run `dwctl validate explain` to list the fields"
+        raise NotFound("validation.no_such_field", f"unknown field {name[:64]!r}", hint=hint)
     return found

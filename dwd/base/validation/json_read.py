@@ -54,7 +54,7 @@ def read_json(data: bytes, *, bytes_max: int, depth_max: int = DEPTH_MAX, values
 def not_json(rule: str, allowed: str, *, at: int) -> InvalidArgument:
     return InvalidArgument(
         "validation.json",
-        f"The JSON is refused at character {at:,}. Accepted: {allowed}",
+        f"Invalid JSON at character {at:,}. Expected: {allowed}",
         rule=rule,
         allowed=allowed,
         at=at,
@@ -74,7 +74,7 @@ class _Reader:
     def document(self) -> Work[Json]:
         value = yield from self._value(self._next(), 0)
         if self._next() != _END:
-            raise self._malformed("nothing more")
+            raise self._malformed("the end of the document")
         return value
 
     def _value(self, met: str, depth: int) -> Work[Json]:
@@ -88,7 +88,7 @@ class _Reader:
         if met not in {"{", "["}:
             raise self._malformed("a value")
         if depth == self._depth_max:
-            raise not_json("depth", f"at most {self._depth_max} arrays and objects inside each other", at=self._at)
+            raise not_json("depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._at)
         return (yield from self._object(depth + 1) if met == "{" else self._array(depth + 1))
 
     def _array(self, depth: int) -> Work[Json]:
@@ -113,7 +113,7 @@ class _Reader:
             self._expect(met, _TEXT)
             name = str(self._found)
             if name in found:
-                raise not_json("duplicate", "each name once in an object", at=self._at)
+                raise not_json("duplicate", "unique names in an object", at=self._at)
             self._expect(self._next(), ":")
             found[name] = yield from self._value(self._next(), depth)
             met = self._next()
@@ -127,7 +127,7 @@ class _Reader:
         token = _TOKEN.match(self._text, self._at)
         if token is None:
             if self._text[self._at :].strip(" \t\n\r"):
-                raise self._malformed("a value or a mark")
+                raise self._malformed("a value or a delimiter")
             return _END
         self._at = token.end()
         match token.lastgroup:
@@ -150,9 +150,9 @@ class _Reader:
         try:
             text, self._at = _DECODER.raw_decode(self._text, start)
         except JSONDecodeError as error:
-            raise not_json("syntax", "a text without control characters and unknown escapes", at=error.pos) from None
+            raise not_json("syntax", "a string without control characters or unknown escapes", at=error.pos) from None
         if not UTF8.holds(text):
-            raise not_json("encoding", "whole surrogate pairs", at=start)
+            raise not_json("encoding", "complete surrogate pairs", at=start)
         return str(text)
 
     def _number(self, text: str, *, is_whole: bool) -> int | float:
@@ -160,7 +160,7 @@ class _Reader:
             raise not_json("size", f"numbers of at most {NUMBER_CHARACTERS_MAX} characters", at=self._at)
         number = int(text) if is_whole else float(text)
         if not is_whole and not math.isfinite(number):
-            raise not_json("range", "numbers that a double can hold", at=self._at)
+            raise not_json("range", "numbers within the range of a double", at=self._at)
         return number
 
     def _expect(self, met: str, wanted: str) -> None:

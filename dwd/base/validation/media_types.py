@@ -30,8 +30,8 @@ def check_allowed(text: str) -> str:
     if len(text) > TYPE_CHARACTERS_MAX or _ALLOWED.fullmatch(text) is None:
         raise InvalidArgument(
             "validation.media_type",
-            f"{text[:60]!r} names no content types",
-            hint="write image/png, image/*, application/*+json or */*",
+            f"{text[:60]!r} is not a valid content type pattern",
+            hint="use a value like image/png, image/*, application/*+json or */*",
             rule="content-type",
             allowed="image/png, image/*, application/*+json or */*",
         )

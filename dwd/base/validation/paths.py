@@ -61,10 +61,10 @@ def _is_plain(path: str) -> bool:
 
 
 STAYS_BELOW = Rule(
-    name="traversal", allowed="no more elements .. than stand before them: a/../b, not ../b", holds=stays_below
+    name="traversal", allowed="a path whose .. elements stay below its root: a/../b, not ../b", holds=stays_below
 )
 PLAIN_PATH = Rule(
     name="traversal",
-    allowed="a path that is safe to make a file of: no element . or .., no backslash or colon, however often decoded",
+    allowed="a path that is safe as a file name: no . or .. element, backslash or colon, even after decoding",
     holds=is_plain_path,
 )

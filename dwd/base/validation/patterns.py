@@ -67,8 +67,8 @@ class Pattern:
             allowed = f"at most {WORK_MAX // self._size:,} characters"
             raise InvalidArgument(
                 "validation.pattern_text",
-                f"A text of {len(text):,} characters is too long to be held against {self.text[:60]!r}.",
-                hint=f"that pattern takes {allowed}",
+                f"A string of {len(text):,} characters is too long to match against {self.text[:60]!r}.",
+                hint=f"this pattern accepts {allowed}",
                 rule="pattern",
                 allowed=allowed,
             )
@@ -77,8 +77,8 @@ class Pattern:
 def _refused(text: str, why: str) -> InvalidArgument:
     return InvalidArgument(
         "validation.pattern",
-        f"{text[:60]!r} is no pattern that can be used: {why[:200]}",
-        hint="patterns are those of RE2: no look-around, no back-references",
+        f"invalid pattern {text[:60]!r}: {why[:200]}",
+        hint="use RE2 syntax, which has no lookaround or backreferences",
         rule="pattern",
-        allowed="a regular expression as RE2 reads it",
+        allowed="an RE2 regular expression",
     )

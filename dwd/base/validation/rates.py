@@ -48,7 +48,7 @@ class Rates:
         seconds = self.take(caller, now)
         if not seconds:
             return None
-        message = f"one caller has {self._rate.per_second:g} requests a second"
+        message = f"rate limit exceeded: {self._rate.per_second:g} requests per second per caller"
         return Busy(code, message, retry_after_seconds=math.ceil(seconds))
 
     def _forget(self, now: float) -> None:

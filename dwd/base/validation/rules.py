@@ -66,5 +66,5 @@ UTF8 = Rule(name="encoding", allowed="valid UTF-8", holds=_is_utf8)
 NO_NUL = Rule(name="characters", allowed="no NUL characters", holds=lambda text: "\0" not in text)
 NO_CONTROLS = form("no control characters", r"[^\x00-\x1f\x7f]*+")
 """Refuses what ends a header, a line of a log or a name in C before its writer meant it to."""
-ONE_LINE = form("no control characters but tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
+ONE_LINE = form("no control characters except tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
 """What can be sent as the value of a header and is one still."""

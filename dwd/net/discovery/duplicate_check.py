@@ -33,7 +33,6 @@ async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[s
     if answered := await fan_out(sorted(set(places)), tell):
         raise Conflict(
             "node.runs_elsewhere",
-            f"node {hex_id(node)} runs already, at {min(answered)}: this is a copy of its identity",
-            hint="one daemon a node: stop that one if it shall move here; for a further node `dwd join` with empty"
-            " directories",
+            f"node {hex_id(node)} is already running at {min(answered)}; this machine has a copy of its identity",
+            hint="to move the node here, stop the other daemon; to add a node, run `dwd join` with empty directories",
         )

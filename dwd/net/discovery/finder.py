@@ -120,5 +120,5 @@ class Finder:
             return await self._gossip.tell(own, node, address, seconds=TELL_SECONDS)
         except DwError as error:
             who = "anybody" if node is None else hex_id(node)
-            _log.debug("no answer about addresses", peer=who, address=address, error=error.message)
+            _log.debug("no response to an address query", peer=who, address=address, error=error.message)
             return None

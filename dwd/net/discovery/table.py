@@ -58,7 +58,7 @@ class AddressTable:
         """Sets this node's address."""
         self.own = next_own(self._previous, self.node, address, self._clock.unix_ms())
         if self.own != self._previous and self._previous is not None:
-            _log.info("this node has another address", address=address, before=self._previous.address)
+            _log.info("this node's address changed", address=address, before=self._previous.address)
 
     def told(self, word: Hint) -> GossipReply:
         """Handles another node's announcement, and returns the reply."""
@@ -74,7 +74,7 @@ class AddressTable:
         """Records an address that a node announced itself."""
         before = self.hints.address(hint.node)
         if self.hints.learn(hint):
-            _log.info("a node has another address", peer=hex_id(hint.node), address=hint.address, before=before)
+            _log.info("a node's address changed", peer=hex_id(hint.node), address=hint.address, before=before)
             self.on_learned()
 
     def hear(self, heard: Hint) -> None:
@@ -92,7 +92,7 @@ class AddressTable:
         try:
             await asyncio.to_thread(save, self._files, self._path, present.own, present.hints)
         except DwError as error:
-            _log.warning("addresses are not written down", error=error.message)
+            _log.warning("cannot save node addresses", error=error.message)
             return
         self._written = present
 

@@ -49,7 +49,7 @@ async def drain(
     listener.stop_accepting()
     await wait_while(lambda: gate.count > 0)
     if gate.count:
-        _log.warning("connections are cut at the stop", listener=gate.name, count=gate.count)
+        _log.warning("closing remaining connections at shutdown", listener=gate.name, count=gate.count)
     await listener.close()
     http.pre_shutdown()
     await http.shutdown(CUT_SECONDS)

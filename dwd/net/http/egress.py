@@ -96,7 +96,7 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
-        raise Unavailable("outgoing.failed", f"the name {host} was not resolved") from None
+        raise Unavailable("outgoing.failed", f"cannot resolve {host}") from None
     addresses = tuple(dict.fromkeys(str(place[0]) for *_, place in found))
     if permitted := tuple(filter(reach.permits, addresses)):
         return permitted
@@ -148,17 +148,17 @@ def failure_of(error: Exception, seconds: float) -> str:
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         error = error.certificate_error
     if isinstance(error, TimeoutError):
-        return f"it did not answer within {seconds:g} s"
+        return f"no response within {seconds:g} s"
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {error.verify_message}"
+        return f"the server's certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return "the TLS handshake failed"
     if isinstance(error, OSError) and error.errno and error.errno > 0:
         return f"the connection failed: {os.strerror(error.errno).lower()}"
     if isinstance(error, OSError | aiohttp.ClientConnectionError | aiohttp.ClientPayloadError):
-        return "the connection broke"
+        return "the connection was lost"
     is_unreadable = isinstance(error, aiohttp.ClientResponseError | HttpProcessingError)
-    return "its answer cannot be read" if is_unreadable else "its address is malformed"
+    return "the response is invalid" if is_unreadable else "the address is malformed"
 
 
 class _Pinned(AbstractResolver):

@@ -115,7 +115,7 @@ class _Protocol(GuardedProtocol):
         del status, exc, message
         if request.writer is not None and request.writer.output_size > 0:
             # Another answer now would be taken for the rest of the one that was begun.
-            raise ConnectionResetError("the answer was begun already")
+            raise ConnectionResetError("the response has already started")
         return self._malformed()
 
 

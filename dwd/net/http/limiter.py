@@ -27,14 +27,14 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 _REFUSED = counter(
     "dwd.connections.refused",
-    "Connections turned away at a limit",
+    "Connections rejected at a limit",
     "{connection}",
     labels=("listener",),
     needed_by=Audience.ON_CALL,
 )
 _CUT = counter(
     "dwd.connections.cut",
-    "Waiting connections cut, by reason",
+    "Waiting connections that were closed, by reason",
     "{connection}",
     labels=("listener", "reason"),
     needed_by=Audience.ON_CALL,
@@ -58,7 +58,7 @@ class ConnectionLimits:
 
     def __post_init__(self) -> None:
         if not 0 < self.per_address <= self.connections or self.head_bytes_max > self.head_bytes_total:
-            raise InvariantViolation("an address or a head may take more than all together")
+            raise InvariantViolation("a per-address or per-request limit exceeds the total limit")
 
 
 class Permit:

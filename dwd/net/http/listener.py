@@ -38,18 +38,18 @@ SAY_SECONDS = 10.0
 """A listener at its limit logs that once in this interval."""
 
 _open = gauge(
-    "dwd.connections.open", "Connections of clients", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS
+    "dwd.connections.open", "Open client connections", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS
 )
 _head_bytes = gauge(
     "dwd.connections.head_bytes",
-    "Bytes of heads that no request has taken yet",
+    "Bytes of buffered request headers not yet processed",
     "By",
     labels=("listener",),
     needed_by=Audience.DEVELOPERS,
 )
 _no_descriptor = counter(
     "dwd.connections.no_descriptor",
-    "Connections turned away for want of one",
+    "Connections rejected for lack of file descriptors",
     "{connection}",
     labels=("listener",),
     needed_by=Audience.ON_CALL,
@@ -167,7 +167,7 @@ class Listener:
         connecting = _Connecting(accepted)
         place = self._gate.enter(address, connecting.cut)
         if place is None:
-            self._say("connections are turned away at the limit", address=address, open=self._gate.count)
+            self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
             self._close_in_order(accepted)
             return
         connecting.task = self._tasks.spawn(self._connect(accepted, place), name="connect")
@@ -198,14 +198,14 @@ class Listener:
         except OSError:
             return False
         _no_descriptor.add(1, listener=self._gate.name)
-        self._say("connections are turned away for want of descriptors", address=str(address[0]))
+        self._say("rejecting connections: out of file descriptors", address=str(address[0]))
         accepted.setblocking(False)
         self._close_in_order(accepted)
         RESERVED.refill()
         return True
 
     def _pause(self, listening: socket.socket, error: OSError) -> None:
-        self._say("nothing is accepted for a moment", error=errno.errorcode.get(error.errno or 0, str(error)))
+        self._say("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
         loop = asyncio.get_running_loop()
         loop.remove_reader(listening)
 
@@ -233,7 +233,7 @@ class Listener:
             self._unsaid = 0
 
     def _failed(self, name: str, error: BaseException) -> None:
-        _log.error("a connection could not be begun", task=name, error=repr(error))
+        _log.error("cannot set up a connection", task=name, error=repr(error))
 
 
 async def _first_byte(accepted: socket.socket) -> bytes:

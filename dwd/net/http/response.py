@@ -60,7 +60,7 @@ class ResponseWriter:
         lines.append("\r\n")
         self._head = head = "\r\n".join(lines).encode()
         if len(head) - len(head.translate(None, _CONTROLS)) != 2 * len(lines):
-            raise InvariantViolation("a header of an answer holds a control character")
+            raise InvariantViolation("a response header contains a control character")
         self.outcome = KEPT if keep else CLOSED
         """What the handler returns to aiohttp."""
 
@@ -69,7 +69,7 @@ class ResponseWriter:
         size = sum(map(len, pieces))
         if self.left is not None:
             if size > self.left:
-                raise InvariantViolation("the body of an answer is longer than its head says")
+                raise InvariantViolation("the response body is longer than its Content-Length")
             self.left -= size
         elif self._chunked and size:
             pieces = (b"%x\r\n" % size, *pieces, b"\r\n")

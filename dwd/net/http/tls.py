@@ -78,4 +78,4 @@ def _in_memory(content: bytes) -> Iterator[str]:
 
 
 def _no_password() -> str:
-    raise ssl.SSLError(ssl.SSL_ERROR_SSL, "the key is encrypted, and there is nobody to ask for its password")
+    raise ssl.SSLError(ssl.SSL_ERROR_SSL, "the key is encrypted, and dwd cannot prompt for a password")

@@ -22,6 +22,6 @@ OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 def box_version(box: bytes) -> int:
     """The version of the key a box was encrypted with. Raises Corrupt."""
     if len(box) < OVERHEAD_BYTES:
-        raise Corrupt("security.box_damaged", f"a sealed box of {len(box)} bytes is too short")
+        raise Corrupt("security.box_damaged", f"encrypted data of {len(box)} bytes is too short")
     version: int = HEADER.unpack_from(box)[1]
     return version

@@ -81,11 +81,11 @@ def decode_key_envelope(encoded: bytes) -> KeyEnvelope:
     if not encoded:
         return UNSEALED
     if encoded[0] != FORMAT:
-        raise VersionRefused("security.sealing_format", f"an object sealed in unknown format {encoded[0]}")
+        raise VersionRefused("security.sealing_format", f"the object has unknown encryption format {encoded[0]}")
     if len(encoded) < _HEAD_BYTES or len(encoded) < _HEAD_BYTES + encoded[3]:
-        raise Corrupt("security.sealing_damaged", "what says how an object is sealed was cut")
+        raise Corrupt("security.sealing_damaged", "the object's encryption metadata is truncated")
     if encoded[1] not in set(Scheme):
-        raise VersionRefused("security.sealing_scheme", f"an object sealed in unknown scheme {encoded[1]}")
+        raise VersionRefused("security.sealing_scheme", f"the object has unknown encryption scheme {encoded[1]}")
     ends = _HEAD_BYTES + encoded[3]
     return KeyEnvelope(
         scheme=Scheme(encoded[1]),

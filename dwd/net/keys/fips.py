@@ -119,16 +119,16 @@ def require_fips(library: OpenSsl) -> Provider:
     if provider is None:
         raise _refusal("no_provider", f"{ssl.OPENSSL_VERSION} has no active FIPS provider")
     if provider.passed_by:
-        raise _refusal("bypassed", f"another provider carries out {', '.join(provider.passed_by)}")
+        raise _refusal("bypassed", f"a non-FIPS provider implements {', '.join(provider.passed_by)}")
     if not library.self_test():
         raise _refusal("self_test", f"the self-test of {provider.name} {provider.version} failed")
     if failed := failed_answers():
-        raise _refusal("known_answers", f"{', '.join(failed)} cannot be used with this configuration of OpenSSL")
+        raise _refusal("known_answers", f"{', '.join(failed)} cannot be used with this OpenSSL configuration")
     return provider
 
 
 def _refusal(code: str, why: str) -> SafetyRefused:
-    return SafetyRefused(f"fips.{code}", f"FIPS mode is asked for, but {why}", hint=HOW_TO)
+    return SafetyRefused(f"fips.{code}", f"FIPS mode is enabled, but {why}", hint=HOW_TO)
 
 
 def _passes(test: Callable[[], bool]) -> bool:

@@ -69,9 +69,11 @@ class _Sealing:
 
 def _checked(keys: Mapping[int, bytes], active: int) -> _Keys:
     if active not in keys:
-        raise InvalidArgument("security.bad_keyring", f"the keyring has no key of its active version {active}")
+        raise InvalidArgument("security.bad_keyring", f"the keyring has no key for its active version {active}")
     if len(keys) > VERSIONS_MAX or any(len(key) != KEY_BYTES for key in keys.values()):
-        raise InvalidArgument("security.bad_keyring", f"a keyring holds up to {VERSIONS_MAX} keys of 32 bytes")
+        raise InvalidArgument(
+            "security.bad_keyring", f"a keyring must contain at most {VERSIONS_MAX} keys of 32 bytes each"
+        )
     return _Keys(dict(keys), active)
 
 
@@ -148,7 +150,7 @@ class Keyring:
         format this ring does not have).
         """
         if len(box) < OVERHEAD_BYTES:
-            raise Corrupt("security.box_damaged", f"a sealed box of {len(box)} bytes is too short")
+            raise Corrupt("security.box_damaged", f"encrypted data of {len(box)} bytes is too short")
         header = bytes(box[: HEADER.size])
         cipher = self._opening.get(header)
         if cipher is None:
@@ -159,7 +161,7 @@ class Keyring:
             return cipher.decrypt(nonce, view[HEADER.size + NONCE_BYTES :], context)
         except InvalidTag as error:
             raise Corrupt(
-                "security.box_damaged", "sealed bytes are damaged, or were sealed for another place"
+                "security.box_damaged", "the encrypted data is corrupt, or was encrypted for another context"
             ) from error
 
     def encode(self) -> bytes:
@@ -178,14 +180,15 @@ class Keyring:
     def _opening_cipher(self, header: bytes) -> AESGCM:
         form, version, salt = HEADER.unpack(header)
         if form != FORMAT:
-            raise VersionRefused("security.box_format", f"sealed bytes of unknown format {form}")
+            raise VersionRefused("security.box_format", f"the encrypted data has unknown format {form}")
         key = self._shared.keys.of_version.get(version)
         if key is None:
             self.refresh()
             key = self._shared.keys.of_version.get(version)
         if key is None:
             raise VersionRefused(
-                "security.key_missing", f"sealed with key version {version}, which this node does not have"
+                "security.key_missing",
+                f"the data is encrypted with key version {version}, which this node does not have",
             )
         cipher = self._subkey(key, salt)
         self._remember(header, cipher)
@@ -210,12 +213,12 @@ def new_keyring() -> Keyring:
 def decode_keyring(content: bytes) -> Keyring:
     """The inverse of `Keyring.encode`. Raises Corrupt, or VersionRefused for a later format."""
     if len(content) < _RING.size:
-        raise Corrupt("security.bad_keyring", "the keyring is cut off")
+        raise Corrupt("security.bad_keyring", "the keyring is truncated")
     form, active, count = _RING.unpack_from(content)
     if form != FORMAT:
-        raise VersionRefused("security.keyring_format", f"keyring of unknown format {form}")
+        raise VersionRefused("security.keyring_format", f"the keyring has unknown format {form}")
     if len(content) != _RING.size + count * _RING_KEY.size:
-        raise Corrupt("security.bad_keyring", "the keyring's length does not match its count")
+        raise Corrupt("security.bad_keyring", "the keyring's length does not match its key count")
     keys: dict[int, bytes] = dict(_RING_KEY.iter_unpack(content[_RING.size :]))
     try:
         return Keyring(keys, active=active)

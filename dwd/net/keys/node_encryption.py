@@ -44,7 +44,7 @@ def new_key_pair() -> NodeKeyPair:
 def key_pair_of(private: bytes) -> NodeKeyPair:
     """Returns the key pair of a stored private key. Raises Corrupt unless it has 32 bytes."""
     if len(private) != KEY_BYTES:
-        raise Corrupt("security.bad_key", f"a sealing key has {KEY_BYTES} bytes, not {len(private)}")
+        raise Corrupt("security.bad_key", f"an encryption key must have {KEY_BYTES} bytes, not {len(private)}")
     public = X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw()
     return NodeKeyPair(private=private, public=public)
 
@@ -55,7 +55,7 @@ def encrypt_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") ->
     try:
         shared = ephemeral.exchange(X25519PublicKey.from_public_bytes(public_key))
     except ValueError as error:
-        raise InvalidArgument("security.bad_key", "not a public sealing key") from error
+        raise InvalidArgument("security.bad_key", "invalid public encryption key") from error
     own = ephemeral.public_key().public_bytes_raw()
     header = bytes([FORMAT]) + own
     return header + AESGCM(_derive(shared, own, public_key, context)).encrypt(_NONCE, plaintext, header)
@@ -64,9 +64,9 @@ def encrypt_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") ->
 def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:
     """Returns the plaintext. Raises Corrupt if the box is damaged, or is for another key or context."""
     if len(box) < HEADER_BYTES + TAG_BYTES:
-        raise Corrupt("security.box_damaged", f"a sealed box of {len(box)} bytes is too short")
+        raise Corrupt("security.box_damaged", f"encrypted data of {len(box)} bytes is too short")
     if box[0] != FORMAT:
-        raise VersionRefused("security.box_format", f"sealed box of unknown format {box[0]}")
+        raise VersionRefused("security.box_format", f"the encrypted data has unknown format {box[0]}")
     header = box[:HEADER_BYTES]
     ephemeral = header[1:]
     try:
@@ -74,7 +74,9 @@ def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:
         derived = _derive(shared, ephemeral, key.public, context)
         return AESGCM(derived).decrypt(_NONCE, box[HEADER_BYTES:], header)
     except (InvalidTag, ValueError) as error:
-        raise Corrupt("security.box_damaged", "the sealed box is damaged or was sealed for another key") from error
+        raise Corrupt(
+            "security.box_damaged", "the encrypted data is corrupt, or was encrypted for another key"
+        ) from error
 
 
 def _derive(shared: bytes, ephemeral: bytes, recipient: bytes, context: bytes) -> bytes:

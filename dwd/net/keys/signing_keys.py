@@ -17,7 +17,7 @@ from dwd.runtime.private_files import write_private
 def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
     """Writes a new key, and returns its public key in hex. Raises AlreadyExists with `code`, and StorageFailed."""
     if path.is_symlink() or portable.exists(path):
-        raise AlreadyExists(code, f"{path} exists", hint="name another file")
+        raise AlreadyExists(code, f"{path} already exists", hint="specify another file")
     key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
     write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))
     return key.public_key().public_bytes_raw().hex()
@@ -30,6 +30,6 @@ def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, Ed25519PrivateKey):
-        hint = f"make one: `{keygen} FILE`"
-        raise InvalidArgument("security.bad_key", f"{path} holds no Ed25519 key that can be read", hint=hint)
+        hint = f"create one with `{keygen} FILE`"
+        raise InvalidArgument("security.bad_key", f"{path} contains no valid Ed25519 key", hint=hint)
     return key

@@ -109,7 +109,7 @@ class Middleware:
             try:
                 observer(request)
             except Exception:  # noqa: BLE001 - the request is over, and the other observers must still see it
-                _log.exception("an observer of requests failed", request_id=request.id)
+                _log.exception("a request observer failed", request_id=request.id)
 
     def refuse(self, request: Request, error: DwError) -> None:
         """Finishes a request that its API refuses."""

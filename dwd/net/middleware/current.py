@@ -35,7 +35,7 @@ def is_serving() -> bool:
 def served() -> Request:
     """Returns the request that is being served."""
     if (current := _current.get(None)) is None:
-        raise InvariantViolation("asked for the request outside of one")
+        raise InvariantViolation("no request is in progress")
     return current[1]
 
 

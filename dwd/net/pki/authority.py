@@ -77,7 +77,7 @@ class Authority:
         it begins, where that is earlier than BACKDATE before now.
         """
         if len(names) > NODE_NAMES_MAX:
-            raise InvalidArgument("security.too_many_names", f"a node has at most {NODE_NAMES_MAX} names")
+            raise InvalidArgument("security.too_many_names", f"a node can have at most {NODE_NAMES_MAX} names")
         general = [x509.DNSName(node_server_name(node_id)), x509.DNSName(NODE_DOMAIN), *map(_general_name, names)]
         key = _requested_key(request)
         return self._certify(key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since)
@@ -95,7 +95,8 @@ class Authority:
         """The certificate and key inside a join token."""
         if not 1 <= minutes <= JOIN_MINUTES_MAX:
             raise InvalidArgument(
-                "security.bad_lifetime", f"a join token lasts 1 to {JOIN_MINUTES_MAX} minutes, not {minutes}"
+                "security.bad_lifetime",
+                f"a join token's lifetime must be 1 to {JOIN_MINUTES_MAX} minutes, not {minutes}",
             )
         return self._issue(PeerKind.JOIN, token_id, clock=clock, lasting=timedelta(minutes=minutes))
 
@@ -121,7 +122,7 @@ class Authority:
         since: datetime | None = None,
     ) -> bytes:
         issuer = load_certificate(self.certificate)
-        check_validity(issuer, clock, what="the cluster authority's certificate")
+        check_validity(issuer, clock, what="the cluster's CA certificate")
         now = _now(clock)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if kind is PeerKind.NODE:
@@ -171,11 +172,11 @@ def _requested_key(request: bytes) -> ec.EllipticCurvePublicKey:
         proven = parsed.is_signature_valid
         key = parsed.public_key()
     except (ValueError, UnsupportedAlgorithm, InvalidSignature) as error:
-        raise InvalidArgument("security.bad_request", "not a certificate signing request in PEM") from error
+        raise InvalidArgument("security.bad_request", "not a valid PEM certificate signing request") from error
     if not proven:
         raise InvalidArgument("security.bad_request", "the signing request is not signed by its own key")
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, CURVE):
-        raise InvalidArgument("security.bad_request", "the signing request's key is not of the curve P-256")
+        raise InvalidArgument("security.bad_request", "the signing request's key is not a P-256 key")
     return key
 
 
@@ -188,10 +189,10 @@ def _general_name(name: str) -> x509.GeneralName:
         wire = name.encode("idna").decode("ascii")
         general = x509.DNSName(wire)
     except (UnicodeError, ValueError) as error:
-        raise InvalidArgument("security.bad_name", f"neither a host name nor an IP address: {name[:64]!r}") from error
+        raise InvalidArgument("security.bad_name", f"not a valid host name or IP address: {name[:64]!r}") from error
     plain = wire.lower().rstrip(".")
     if "*" in plain or plain == NODE_DOMAIN or plain.endswith("." + NODE_DOMAIN):
-        raise InvalidArgument("security.bad_name", f"not a name a node may ask for: {name[:64]!r}")
+        raise InvalidArgument("security.bad_name", f"a node cannot request this name: {name[:64]!r}")
     return general
 
 

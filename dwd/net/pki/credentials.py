@@ -51,9 +51,9 @@ def load_private_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError) as error:
-        raise Corrupt("security.bad_key", "not a private key in PEM") from error
+        raise Corrupt("security.bad_key", "not a valid PEM private key") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, CURVE):
-        raise Corrupt("security.bad_key", "the private key is not of the curve P-256")
+        raise Corrupt("security.bad_key", "the private key is not a P-256 key")
     return key
 
 
@@ -81,4 +81,4 @@ def check_pair(certificate: bytes, key: bytes) -> None:
     """Raises Corrupt unless `key` is the private key of `certificate`."""
     expected = load_certificate(certificate).public_key()
     if load_private_key(key).public_key() != expected:
-        raise Corrupt("security.key_mismatch", "the private key does not belong to the certificate")
+        raise Corrupt("security.key_mismatch", "the private key does not match the certificate")

@@ -48,12 +48,12 @@ NODE_FILE = "node.pem"
 SEALING_FILE = "sealing.key"
 FILE_BYTES_MAX = 65_536
 RECOVER = (
-    "if this machine's clock is right: run `dwd recover-identity` here as the daemon's user, then start the daemon; "
-    "it renews its certificate by itself as soon as it meets its cluster"
+    "if this machine's clock is correct, run `dwd recover-identity` here as the daemon's user, then start the "
+    "daemon; it renews its certificate automatically once it reaches the cluster"
 )
 RESTORE = "restore the identity directory from a backup, or empty it and join the cluster as a new node"
 
-_FINALIZED = "2 (finalised at dwd "
+_FINALIZED = "2 (finalised at dwd "  # stored text
 _CERTIFICATE_MARK = b"-----BEGIN CERTIFICATE-----"
 
 
@@ -81,8 +81,8 @@ def create(directory: Path, identity: Identity) -> None:
     if exists(directory):
         raise AlreadyExists(
             "identity.exists",
-            f"{directory} already holds a node's identity",
-            hint="this machine is a node already; remove the directory only to give up that node for good",
+            f"{directory} already contains a node identity",
+            hint="this machine is already a node; delete the directory only to discard that node permanently",
         )
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
@@ -134,14 +134,14 @@ def load(
     if not exists(directory):
         raise NotFound(
             "identity.missing",
-            f"{directory} holds no node identity",
-            hint="run `dwd init` on the first node of a cluster, `dwd join TOKEN` on the others",
+            f"{directory} contains no node identity",
+            hint="run `dwd init` on the first node of a cluster, and `dwd join TOKEN` on the others",
         )
     node_id, node_name, own_cluster = _parse_description(directory / IDENTITY_FILE)
     if cluster_id is not None and own_cluster != cluster_id:
         raise VersionRefused(
             "identity.wrong_cluster",
-            f"{directory} is a node of cluster {own_cluster}, the data here belongs to cluster {cluster_id}",
+            f"{directory} belongs to cluster {own_cluster}, but the data belongs to cluster {cluster_id}",
             hint="point identity_dir and data_dir at the same node",
         )
     key, mark, certificate = _read(directory / NODE_FILE, secret=True).partition(_CERTIFICATE_MARK)
@@ -171,20 +171,20 @@ def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
     except DwError as error:
         raise _apart(directory, error.message) from error
     if authority is None:
-        raise _apart(directory, "the authority did not sign the certificate")
+        raise _apart(directory, "the certificate was not signed by the CA")
     if peer.node_id != identity.node_id:
         raise Corrupt(
             "identity.damaged",
-            f"the certificate in {directory} names {peer}, the identity is node/{hex_id(identity.node_id)}",
+            f"the certificate in {directory} is for {peer}, but the identity is node/{hex_id(identity.node_id)}",
             hint=RESTORE,
         )
     if clock is not None:
-        check_validity(authority, clock, what="the cluster authority's certificate", expired=RECOVER)
+        check_validity(authority, clock, what="the cluster's CA certificate", expired=RECOVER)
         check_validity(certificate, clock, what="this node's certificate", expired=RECOVER)
 
 
 def _apart(directory: Path, reason: str) -> Corrupt:
-    return Corrupt("identity.damaged", f"the identity in {directory} does not hold together: {reason}", hint=RESTORE)
+    return Corrupt("identity.damaged", f"the identity in {directory} is inconsistent: {reason}", hint=RESTORE)
 
 
 def certificate_life(identity: Identity) -> Life:
@@ -201,7 +201,7 @@ def issuer_name(identity: Identity) -> str:
     """Returns the name of the authority that signed this node's certificate."""
     issuer = issuer_in(identity.credential.certificate, identity.credential.authority)
     if issuer is None:
-        raise InvariantViolation("an identity whose certificate none of its authorities signed")
+        raise InvariantViolation("the identity's certificate was not signed by any of its CAs")
     return authority_name(issuer)
 
 
@@ -225,7 +225,7 @@ def _parse_description(path: Path) -> tuple[NodeId, str, ClusterId]:
     except (ValueError, KeyError, TypeError, DwError) as error:
         raise Corrupt("identity.damaged", f"{path} is damaged", hint=RESTORE) from error
     if form != FORMAT and not str(form).startswith(_FINALIZED):
-        raise VersionRefused("identity.format", f"{path} has format {form!r}, this dwd reads {FORMAT}")
+        raise VersionRefused("identity.format", f"{path} has format {form!r}, but this dwd supports format {FORMAT}")
     if not isinstance(name, str):
         raise Corrupt("identity.damaged", f"{path} is damaged: node_name is not a string", hint=RESTORE)
     return node_id, name, cluster_id
@@ -250,7 +250,7 @@ def _read(path: Path, *, secret: bool) -> bytes:
             if secret and mode & 0o077:
                 raise PermissionDenied(
                     "identity.permissions",
-                    f"{path} can be read by others (mode {mode & 0o777:o})",
+                    f"{path} is readable by other users (mode {mode & 511:o})",
                     hint=f"chmod 600 {shell_word(path)}",
                 )
             return os.read(descriptor, FILE_BYTES_MAX)

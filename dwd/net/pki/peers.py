@@ -38,7 +38,7 @@ NAMES_KEPT_MAX = 4_096
 NAME = declare(
     TextField(
         name="operator.name",
-        about="The name of an operator, as it stands in a certificate.",
+        about="The name of an operator, as it appears in a certificate.",
         rules=(length(1, 64), NAME_FORM),
         refusal=Refusal(code="security.bad_name"),
     )
@@ -96,7 +96,9 @@ def identity_uri(cluster_id: ClusterId, kind: PeerKind, name: str) -> str:
 
 def check_cluster_id(cluster_id: str) -> ClusterId:
     if _CLUSTER_ID.fullmatch(cluster_id) is None:
-        raise InvalidArgument("security.bad_cluster_id", f"not a cluster id of 32 hex digits: {cluster_id[:40]!r}")
+        raise InvalidArgument(
+            "security.bad_cluster_id", f"invalid cluster ID (expected 32 hex digits): {cluster_id[:40]!r}"
+        )
     return ClusterId(cluster_id)
 
 
@@ -113,22 +115,22 @@ def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId)
         uris = []
     match = _URI.fullmatch(uris[0]) if len(uris) == 1 else None
     if match is None:
-        raise Unauthenticated("security.no_identity", "the certificate carries no identity of a dwd cluster")
+        raise Unauthenticated("security.no_identity", "the certificate contains no dwd cluster identity")
     domain, kind_name, name = match.groups()
     if domain != cluster_id:
         raise VersionRefused(
             "security.wrong_cluster",
-            f"the certificate belongs to cluster {domain[:32]}, this is cluster {cluster_id}",
+            f"the certificate belongs to cluster {domain[:32]}, but this is cluster {cluster_id}",
             hint="use the identity and context of this cluster",
         )
     kinds = {kind.value: kind for kind in CERTIFIED}
     if kind_name not in kinds or not NAME.takes(name):
-        raise Unauthenticated("security.no_identity", f"the certificate names an unknown kind of peer: {kind_name!r}")
+        raise Unauthenticated("security.no_identity", f"the certificate has an unknown peer type: {kind_name!r}")
     kind = kinds[kind_name]
     try:
         node_id = NodeId(parse_hex_id(name)) if kind is PeerKind.NODE else None
     except InvalidArgument as error:
-        raise Unauthenticated("security.no_identity", f"the certificate names no valid node: {name!r}") from error
+        raise Unauthenticated("security.no_identity", f"the certificate has an invalid node ID: {name!r}") from error
     return Peer(
         kind=kind,
         name=name,
@@ -152,7 +154,7 @@ def load_certificate(content: bytes) -> x509.Certificate:
             return x509.load_pem_x509_certificate(content)
         return x509.load_der_x509_certificate(content)
     except ValueError as error:
-        raise Unauthenticated("security.bad_certificate", f"not a certificate: {error}") from error
+        raise Unauthenticated("security.bad_certificate", f"invalid certificate: {error}") from error
 
 
 def check_validity(
@@ -160,7 +162,7 @@ def check_validity(
     clock: Clock,
     *,
     what: str,
-    expired: str = "renew it; if the time shown is wrong, set this machine's clock",
+    expired: str = "renew the certificate; if the time shown is wrong, correct this machine's clock",
 ) -> None:
     """Raises Unauthenticated when `certificate` (called `what` in the message) is not valid at this moment; `expired`
     is the hint for one that is so no longer.
@@ -176,7 +178,7 @@ def check_validity(
         raise Unauthenticated(
             "security.certificate_not_yet_valid",
             f"{what} is not valid before {_readable(certificate.not_valid_before_utc)}; it is now {_readable(now)}",
-            hint="check this machine's clock: it is probably behind",
+            hint="check this machine's clock, which is probably behind",
         )
 
 

@@ -56,7 +56,7 @@ class JoinToken:
 def encode_token(credential: Credential, addresses: tuple[str, ...]) -> str:
     """The printable token. Raises InvalidArgument for no or too many addresses."""
     if not 1 <= len(addresses) <= ADDRESSES_MAX or any(not 1 <= len(a.encode()) <= 255 for a in addresses):
-        raise InvalidArgument("token.addresses", f"a join token names 1 to {ADDRESSES_MAX} addresses")
+        raise InvalidArgument("token.addresses", f"a join token must contain 1 to {ADDRESSES_MAX} addresses")
     peer = parse_identity(credential.certificate, credential.cluster_id)
     scalar = load_private_key(credential.key).private_numbers().private_value
     parts = [_FIXED.pack(bytes.fromhex(credential.cluster_id), peer.expires_unix_ms, len(addresses))]
@@ -79,8 +79,8 @@ def decode_token(text: str, *, clock: Clock) -> JoinToken:
     if late_seconds >= 0:
         raise InvalidArgument(
             "token.expired",
-            f"the join token expired {format_duration(late_seconds)} ago by this machine's clock",
-            hint="make a new one with `dwctl node join-token`, or set this machine's clock if it is wrong",
+            f"the join token expired {format_duration(late_seconds)} ago according to this machine's clock",
+            hint="create a new one with `dwctl node join-token`, or correct this machine's clock if it is wrong",
         )
     return token
 
@@ -99,7 +99,7 @@ def _payload(text: str) -> bytes:
     if match.group() != PREFIX:
         raise InvalidArgument(
             "token.version",
-            f"the join token has version {match.group(1)[:8]}, this dwd reads version 1",
+            f"the join token has version {match.group(1)[:8]}, but this dwd supports version 1",
             hint="run the same version of dwd on all nodes",
         )
     body = text[len(PREFIX) :]
@@ -133,7 +133,7 @@ def _parse(payload: bytes) -> JoinToken:
         raise _cut_off() from error
     cluster_id = ClusterId(cluster.hex())
     if parse_identity(certificates[1], cluster_id).kind is not PeerKind.JOIN:
-        raise InvalidArgument("token.malformed", "the token's certificate is not one for joining")
+        raise InvalidArgument("token.malformed", "the token's certificate is not a join certificate")
     credential = Credential(
         cluster_id=cluster_id, authority=certificates[0], certificate=certificates[1], key=private_key_pem(key)
     )
@@ -142,5 +142,5 @@ def _parse(payload: bytes) -> JoinToken:
 
 def _cut_off() -> InvalidArgument:
     return InvalidArgument(
-        "token.damaged", "the join token is cut off or mistyped", hint="copy the whole string, it is one word"
+        "token.damaged", "the join token is truncated or mistyped", hint="copy the whole token; it contains no spaces"
     )

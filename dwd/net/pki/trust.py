@@ -25,9 +25,9 @@ def authorities_of(bundle: bytes) -> tuple[x509.Certificate, ...]:
     try:
         found = x509.load_pem_x509_certificates(bundle)
     except ValueError as error:
-        raise Unauthenticated("security.bad_certificate", f"not certificates in PEM: {error}") from error
+        raise Unauthenticated("security.bad_certificate", f"invalid PEM certificates: {error}") from error
     if not 1 <= len(found) <= AUTHORITIES_MAX:
-        raise Unauthenticated("security.bad_certificate", f"{len(found)} authorities, where 1 to {AUTHORITIES_MAX} are")
+        raise Unauthenticated("security.bad_certificate", f"found {len(found)} CAs, expected 1 to {AUTHORITIES_MAX}")
     return tuple(found)
 
 

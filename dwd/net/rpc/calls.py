@@ -32,15 +32,15 @@ async def call(
     `seconds` is what is left of the caller's deadline; when nothing is, DeadlineExceeded, and nothing is sent.
     """
     if seconds <= 0:
-        raise DeadlineExceeded("rpc.deadline", "no time was left to call another node")
+        raise DeadlineExceeded("rpc.deadline", "the deadline expired before another node was called")
     try:
         async with asyncio.timeout(seconds + OVERDUE_SECONDS):
             with translated(sent=mutation):
                 return await method(request, timeout=seconds, metadata=metadata)
     except TimeoutError:
         if mutation:
-            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: no answer in time") from None
-        raise DeadlineExceeded("rpc.deadline", "no answer in time") from None
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call was interrupted: timed out") from None
+        raise DeadlineExceeded("rpc.deadline", "the call timed out") from None
 
 
 @contextmanager
@@ -55,5 +55,5 @@ def translated(*, sent: bool) -> Iterator[None]:
             raise
         # gRPC cancels the calls of a channel that is closed, as one is when its node is reached by another route.
         if sent:
-            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: its connection was closed") from None
-        raise Unavailable("rpc.cancelled", "the call broke off: its connection was closed") from None
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call was interrupted: the connection was closed") from None
+        raise Unavailable("rpc.cancelled", "the call was interrupted: the connection was closed") from None

@@ -192,7 +192,7 @@ def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
 
 
 def _task_failed(task: str, error: BaseException) -> None:
-    _log.warning("a task of the channels failed", task=task, exc_info=error)
+    _log.warning("a gRPC channel task failed", task=task, exc_info=error)
 
 
 def retransmit_sooner(addresses: Iterable[str]) -> None:

@@ -86,10 +86,10 @@ def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
         if any(mark in details for mark in _UNTRUSTED) and not any(mark in details for mark in _INTERRUPTED):
             return errors.Unavailable(
                 "rpc.untrusted",
-                f"no trusted connection: {details}",
-                hint="check that both sides belong to one cluster, their certificates are valid and their clocks right",
+                f"cannot establish a trusted connection: {details}",
+                hint="check that both sides belong to the same cluster, and have valid certificates and correct clocks",
             )
-        return errors.Unavailable("rpc.unreachable", f"the node cannot be reached: {details}")
+        return errors.Unavailable("rpc.unreachable", f"the node is unreachable: {details}")
     return _without_word(status, details, sent=sent)
 
 
@@ -103,11 +103,11 @@ def _without_word(status: grpc.StatusCode, details: str, *, sent: bool) -> DwErr
     if status is grpc.StatusCode.RESOURCE_EXHAUSTED and _TOO_LARGE in details and not answered:
         return errors.InvalidArgument("rpc.message_too_large", details)
     if sent:
-        return errors.OutcomeUnknown("rpc.outcome_unknown", f"the call broke off: {details}", status=status.name)
+        return errors.OutcomeUnknown("rpc.outcome_unknown", f"the call was interrupted: {details}", status=status.name)
     if status is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return errors.DeadlineExceeded("rpc.deadline", f"no answer in time: {details}")
+        return errors.DeadlineExceeded("rpc.deadline", f"the call timed out: {details}")
     if status in _BROKEN:
-        return errors.Unavailable("rpc.unavailable", f"the call broke off: {details}")
+        return errors.Unavailable("rpc.unavailable", f"the call was interrupted: {details}")
     return DwError("rpc.failed", f"{status.name}: {details}")
 
 

@@ -38,14 +38,14 @@ _caller: ContextVar[Peer] = ContextVar("dwd_rpc_caller")
 _log = structlog.get_logger("dwd.rpc")
 _calls = counter(
     "dwd.rpc.server.calls",
-    "Calls answered, by method and gRPC status",
+    "Completed calls, by method and gRPC status",
     "{call}",
     labels=("method", "status"),
     needed_by=Audience.ON_CALL,
 )
 _seconds = histogram(
     "dwd.rpc.server.seconds",
-    "Time to answer a call that is not a stream",
+    "Duration of non-streaming calls",
     "s",
     labels=("method",),
     needed_by=Audience.DEVELOPERS,
@@ -116,7 +116,7 @@ class Guard(grpc.aio.ServerInterceptor):
         if found is None:
             return None
         if len(self._handlers) >= METHODS_CACHED_MAX:
-            raise InvariantViolation("more methods than a server can have")
+            raise InvariantViolation("too many methods for one server")
         return self._handlers.setdefault(method, self._wrap(method, found))
 
     def _wrap(self, method: str, handler: Handler) -> Handler:
@@ -217,7 +217,7 @@ class Guard(grpc.aio.ServerInterceptor):
             raise own_expired()
         if peer.expires_unix_ms <= now:
             raise Unauthenticated(
-                "security.certificate_expired", f"the certificate of {peer} has expired", hint="renew it"
+                "security.certificate_expired", f"the certificate of {peer} has expired", hint="renew the certificate"
             )
         self._admission.check(peer, method)
         self._live.enter(peer)
@@ -230,8 +230,8 @@ class Guard(grpc.aio.ServerInterceptor):
             _log.error("rpc.handler_failed", method=method, request_id=request_id, exc_info=error)
             return Unexpected(
                 "rpc.internal",
-                f"the node failed unexpectedly, request id {request_id}",
-                hint="its log tells more under that id",
+                f"internal error on the node, request ID {request_id}",
+                hint="search the node's log for this ID",
                 request_id=request_id,
             )
         caller = _caller.get(None)
@@ -243,7 +243,9 @@ class Guard(grpc.aio.ServerInterceptor):
 def own_expired() -> Unauthenticated:
     """A caller looks at this node's certificate only while it connects: afterwards the node itself has to say it."""
     return Unauthenticated(
-        "security.own_certificate_expired", "the certificate of the node that was called has expired", hint="renew it"
+        "security.own_certificate_expired",
+        "the certificate of the called node has expired",
+        hint="renew the certificate",
     )
 
 
@@ -252,7 +254,7 @@ def peer_of(context: Context) -> Peer:  # noqa: ARG001 - says where the answer h
     try:
         return _caller.get()
     except LookupError as error:
-        raise InvariantViolation("asked for the caller outside of a call") from error
+        raise InvariantViolation("no call is in progress") from error
 
 
 @contextmanager
@@ -286,7 +288,7 @@ class PeerCache:
 def _certificate(context: Context) -> bytes:
     found = context.auth_context().get("x509_pem_cert")
     if not found:
-        raise Unauthenticated("security.no_certificate", "the caller shows no certificate")
+        raise Unauthenticated("security.no_certificate", "the caller presented no certificate")
     return bytes(next(iter(found)))
 
 
@@ -309,7 +311,7 @@ def _writing(behaviour: Behaviour) -> Behaviour:
 
 def _present(behaviour: Callable[..., Any] | None) -> Behaviour:
     if behaviour is None:
-        raise InvariantViolation("a handler without behaviour")
+        raise InvariantViolation("a handler has no implementation")
     return behaviour
 
 

@@ -41,10 +41,15 @@ class LiveCalls:
     def enter(self, peer: Peer) -> None:
         """Count a call. Raises Busy at a limit, and then nothing is counted."""
         if self._total >= self._limits.calls_max:
-            raise Busy("rpc.too_many_calls", f"this node serves {self._limits.calls_max} calls already")
+            raise Busy(
+                "rpc.too_many_calls", f"this node has reached its limit of {self._limits.calls_max} concurrent calls"
+            )
         own = self._by_peer.get(peer.name, 0)
         if own >= self._limits.calls_per_peer_max:
-            raise Busy("rpc.too_many_calls", f"{peer} has {self._limits.calls_per_peer_max} calls open here already")
+            raise Busy(
+                "rpc.too_many_calls",
+                f"{peer} has reached its limit of {self._limits.calls_per_peer_max} concurrent calls on this node",
+            )
         self._total += 1
         self._by_peer[peer.name] = own + 1
 

@@ -31,7 +31,7 @@ SWEEP_SECONDS = 1.0
 """How long a stream may outlive what it was admitted by, where nobody says that it ended."""
 STOP_GRACE_SECONDS = 5.0
 
-_open = gauge("dwd.rpc.server.open_calls", "Calls being served", "{call}", needed_by=Audience.DEVELOPERS)
+_open = gauge("dwd.rpc.server.open_calls", "Calls in progress", "{call}", needed_by=Audience.DEVELOPERS)
 
 
 class _ByName:
@@ -218,7 +218,7 @@ def cannot_listen(address: str) -> DwError:
             return Unavailable(
                 "rpc.port_in_use",
                 f"cannot listen on {address}: {reason}",
-                hint="another dwd runs here, or another program has the port (see `ss -ltnp`)",
+                hint="stop the other dwd or program that uses the port; see `ss -ltnp`",
             )
         return InvalidArgument("rpc.cannot_listen", f"cannot listen on {address}: {reason}")
     return InvalidArgument("rpc.cannot_listen", f"cannot listen on {address}")

@@ -32,8 +32,8 @@ class WireVersions:
         if min(self.most, other.most) < max(self.least, other.least):
             raise VersionRefused(
                 "rpc.wire_version",
-                f"the caller speaks versions {other} between nodes, this node {self}",
-                hint="upgrade the dwd binary of the older of the two nodes",
+                f"incompatible wire versions: the caller supports {other}, and this node {self}",
+                hint="upgrade dwd on the older of the two nodes",
             )
 
 
@@ -48,6 +48,6 @@ def stated(metadata: Iterable[tuple[str, str | bytes]]) -> WireVersions:
         if key == METADATA_KEY:
             match = _RANGE.fullmatch(value) if isinstance(value, str) else None
             if match is None or int(match[1]) > int(match[2]):
-                raise InvalidArgument("rpc.wire_malformed", "a caller states no range of versions")
+                raise InvalidArgument("rpc.wire_malformed", "the caller sent no valid wire version range")
             return WireVersions(least=int(match[1]), most=int(match[2]))
     return UNSTATED

@@ -39,7 +39,9 @@ class ControlTopology:
         """Return the layout in force. Raises Unavailable blocks.no_layout."""
         self._refresh()
         if self._newest is None:
-            raise Unavailable("blocks.no_layout", "no device has been added to the cluster yet", hint="try again soon")
+            raise Unavailable(
+                "blocks.no_layout", "no device has been added to the cluster yet", hint="retry in a few seconds"
+            )
         return self._newest
 
     def layout_of(self, epoch: LayoutEpoch) -> Layout | None:

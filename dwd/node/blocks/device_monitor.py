@@ -47,9 +47,9 @@ class DeviceMonitor:
                 await slot.device.reopen()
                 _log.info("device is back", device=hex_id(slot.device.id), path=str(slot.path))
                 if slot.device.lost_places:
-                    slot.suspect = "it lost fragments while it was away"
+                    slot.suspect = "it lost fragments while it was offline"
         except DwError as error:
-            _log.warning("device stays out of service", path=str(slot.path), code=error.code, error=error.message)
+            _log.warning("device is still out of service", path=str(slot.path), code=error.code, error=error.message)
 
     async def _open(self, slot: DeviceDir) -> None:
         if not await self._opener.is_back(slot):

@@ -228,9 +228,9 @@ def _suspicion(setup: DeviceSetup, device: Device, *, made: bool) -> str:
     if device.state is DeviceState.READ_ONLY:
         return ""  # it cannot be marked: what is missing shows when it is read
     if setup.starts.is_old(device.path):
-        return "it came back as an older copy"
+        return "it came back with an older copy of its data"
     if device.lost_places and not made:
-        return "it lost fragments while it was away"
+        return "it lost fragments while it was offline"
     setup.starts.renew(device.path)
     return ""
 
@@ -244,7 +244,7 @@ def _mark(setup: DeviceSetup, path: Path, before: KnownDevice | None) -> tuple[M
     if before is None:
         return format_device(setup.files, path, setup.cluster, setup.rng), (), True
     _refuse_unmounted(setup, path, before)
-    _log.warning("an emptied directory becomes a new device", path=str(path), given_up=hex_id(before.device))
+    _log.warning("the directory was emptied; using it as a new device", path=str(path), given_up=hex_id(before.device))
     return format_device(setup.files, path, setup.cluster, setup.rng), (before.device,), True
 
 
@@ -253,8 +253,10 @@ def _refuse_unmounted(setup: DeviceSetup, path: Path, before: KnownDevice) -> No
     if before.mount != _ROOT and before.mount != _mount_of(path):
         raise StorageFailed(
             "node.device_unmounted",
-            f"{path} was on the file system of {before.mount} when it held device {hex_id(before.device)}, and is not "
-            "now",
+            (
+                f"{path} is no longer on the file system mounted at {before.mount}, where it stored device "
+                f"{hex_id(before.device)}"
+            ),
             hint="mount the disk and restart",
         )
     if not portable.exists(path):
@@ -262,14 +264,14 @@ def _refuse_unmounted(setup: DeviceSetup, path: Path, before: KnownDevice) -> No
             return  # it went with the whole data directory
         raise StorageFailed(
             "node.device_missing",
-            f"{path} is gone; it held device {hex_id(before.device)}",
-            hint="mount the disk; to begin anew there, create the empty directory and restart",
+            f"{path} is missing; it stored device {hex_id(before.device)}",
+            hint="mount the disk; to start with a new device, create the empty directory and restart",
         )
     if any(path.iterdir()):
         raise StorageFailed(
             "node.device_unmarked",
-            f"{path} holds files but no {MARKER}; it held device {hex_id(before.device)}",
-            hint="restore it, or empty the directory to begin anew there",
+            f"{path} contains files but no {MARKER}; it stored device {hex_id(before.device)}",
+            hint="restore the marker file, or empty the directory to start with a new device",
         )
 
 

@@ -111,7 +111,7 @@ class LayoutWorker:
             )
         except Conflict:
             return Progress.THROTTLED
-        _log.info("layout staged: members changed, and an operator applies layouts here", epoch=layout.epoch)
+        _log.info("layout staged: members changed, and an operator must apply it", epoch=layout.epoch)
         return Progress.BUSY
 
     async def _drop(self) -> Progress:

@@ -16,7 +16,8 @@ from dwd.base.escaping import visible_lines
 from dwd.base.quantities import in_unit
 
 ConfigOption = Annotated[
-    Path | None, typer.Option("--config", "-c", help="Settings file; without it defaults and DWD_ variables count.")
+    Path | None,
+    typer.Option("--config", "-c", help="Settings file. Without it, the defaults and DWD_ variables are used."),
 ]
 JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
 
@@ -28,7 +29,7 @@ def seconds_option(least: int, meaning: str) -> Any:
         with suppress(ValueError):
             if (number := float(in_unit(str(text), "seconds"))) >= least:
                 return number
-        raise typer.BadParameter(f"give {least} or more seconds, or a time like 5m")
+        raise typer.BadParameter(f"specify {least} or more seconds, or a duration like 5m")
 
     return typer.Option(parser=seconds, metavar="TIME", help=meaning)
 
@@ -44,7 +45,7 @@ def refusing_bad_values() -> Iterator[None]:
     except UnicodeEncodeError as error:
         if (word := next((one for one in sys.argv if not one.isprintable()), None)) is None:
             raise
-        raise InvalidArgument("node.argument", f"{word[:40]!a} is not UTF-8", hint="check the locale") from error
+        raise InvalidArgument("node.argument", f"{word[:40]!a} is not valid UTF-8", hint="check the locale") from error
     except OSError as error:
         if error.errno not in {errno.ENAMETOOLONG, errno.EISDIR, errno.ENOTDIR, errno.ELOOP}:
             raise

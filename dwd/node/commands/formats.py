@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def about(as_json: JsonFlag = False) -> None:
-    """Say which release this is, which clusters it runs, and which formats and migrations it has."""
+    """Show this release, the cluster versions it supports, and its formats and migrations."""
     with importing():
         from dwd.base.releases import SERIES, THIS, THIS_SERIES
         from dwd.net.rpc.wire_versions import WIRE
@@ -39,8 +39,8 @@ def about(as_json: JsonFlag = False) -> None:
     window = ", ".join(f"{one.name} (active version {one.version})" for one in SERIES)
     lines = [
         f"dwd {THIS}",
-        f"  runs clusters of  {window}",
-        f"  rolls from        {THIS_SERIES.follows} and {THIS_SERIES.name}",
+        f"  cluster versions  {window}",
+        f"  upgrades from     {THIS_SERIES.follows} and {THIS_SERIES.name}",
         f"  wire versions     {WIRE}",
         "migrations",
         *(
@@ -55,9 +55,10 @@ def about(as_json: JsonFlag = False) -> None:
 
 
 def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
-    """Open an image of this node's data with this binary; exit 2 if it cannot. It changes nothing and calls nobody.
+    """Test this binary on a snapshot of the node's data; exit 2 if it fails. Changes nothing and contacts no other
+    node.
 
-    The daemon may go on running. Run it as root or as the daemon's user.
+    The daemon can keep running. Run it as root or as the daemon's user.
     """
     with importing():
         from dwd.base.version import VERSION
@@ -78,9 +79,9 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
 
 
 def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
-    """Say whether this binary could run this node; exit 2 if not. Pre-flight asks this.
+    """Check whether this binary can run this node; exit 2 if not. The upgrade pre-flight check uses this command.
 
-    It does what `check-config` does, and then what `trial` does, in one process.
+    Runs `check-config` and then `trial` in one process.
     """
     with importing():
         from dwd.base.releases import THIS, THIS_SERIES
@@ -114,21 +115,24 @@ def _tried(settings: Settings) -> TrialResult:
 def migrate(
     config: ConfigOption = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Count and time on images, with what finalising will bring.")
+        bool,
+        typer.Option(
+            "--dry-run", help="Count and time the migrations on snapshots, including those that finalizing will run."
+        ),
     ] = False,
     as_json: JsonFlag = False,
 ) -> None:
-    """Bring the settings file, device indexes and metrics archive to the formats of the cluster's active version.
+    """Migrate the settings file, device indexes and metrics archive to the cluster's active version.
 
-    That is forward after finalising, and backward after a rollback. Repeating it is safe.
+    Migrates forward after finalizing, and backward after a rollback. Safe to repeat.
 
-    A daemon does the same for its stores when it starts and stops. Only this command rewrites the settings file.
+    The daemon migrates its own stores when it starts and stops. Only this command rewrites the settings file.
     """
     with importing():
         from dwd.node.upgrade.migrate import migrate_node
 
     done = migrate_node(config, os.environ, dry_run=dry_run)
-    lines = [_line(run, done.version, dry_run=dry_run) for run in done.runs] or ["there is nothing to migrate"]
+    lines = [_line(run, done.version, dry_run=dry_run) for run in done.runs] or ["nothing to migrate"]
     facts = {
         "version": done.version,
         "dry_run": dry_run,
@@ -146,7 +150,7 @@ def _line(run: Run, version: int, *, dry_run: bool) -> str:
     if run.error is not None:
         return f"{head}: failed: {run.error}" + (f"\n  next: {run.error.hint}" if run.error.hint else "")
     waits = run.direction == "forward" and run.migration.version > version
-    outcome = "waits for `dwctl upgrade finalize`" if waits else "due" if dry_run else "done"
+    outcome = "waiting for `dwctl upgrade finalize`" if waits else "due" if dry_run else "done"
     unit = "lines" if Scope.CONFIGURATION in run.migration.scopes else "rows"
     return f"{head}: {outcome} ({unit}: {run.rows:,}; {run.seconds:.2f} s)"
 

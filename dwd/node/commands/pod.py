@@ -13,19 +13,23 @@ from dwd.base.errors import DwError
 from dwd.node.commands.common import ConfigOption, say
 from dwd.runtime.importing import importing
 
-pod = typer.Typer(name="pod", help="What the Helm chart runs in its pods: prepare, examine.", no_args_is_help=True)
+pod = typer.Typer(
+    name="pod", help="Run the steps that the Helm chart needs in its pods: prepare, examine.", no_args_is_help=True
+)
 
 
 @pod.command()
 def prepare(
     *,
     config: ConfigOption = None,
-    cluster_name: Annotated[str, typer.Option(help="What people call the cluster.")] = "dwd",
-    machine: Annotated[str, typer.Option(help="The Node of Kubernetes that runs this pod.")] = "",
-    zone_label: Annotated[str, typer.Option(help="The label of that machine which names its zone.")] = "",
-    zone_file: Annotated[Path | None, typer.Option(help="Write the zone there, for the daemon's container.")] = None,
+    cluster_name: Annotated[str, typer.Option(help="Cluster name.")] = "dwd",
+    machine: Annotated[str, typer.Option(help="Kubernetes node that runs this pod.")] = "",
+    zone_label: Annotated[str, typer.Option(help="Label of the Kubernetes node that contains its zone.")] = "",
+    zone_file: Annotated[
+        Path | None, typer.Option(help="Write the zone to this file for the daemon's container.")
+    ] = None,
 ) -> None:
-    """Found the cluster in the first pod, and join it in the others. Starts nothing; repeating it is safe."""
+    """Create the cluster in the first pod, or join it in the others. Does not start the daemon. Safe to repeat."""
     with importing():
         from dwd.features.upgrade.kubernetes.api import PodApi
         from dwd.node.config.load import load
@@ -47,9 +51,9 @@ def prepare(
 def examine(
     *,
     config: ConfigOption = None,
-    report: Annotated[Path, typer.Option(help="The file for the container's termination message.")],
+    report: Annotated[Path, typer.Option(help="File for the container's termination message.")],
 ) -> None:
-    """Report this release, and why it could not run in this pod, to the upgrade that asks."""
+    """Report this release to the upgrade, with any reasons why it cannot run in this pod."""
     from dwd.base.installation import Fitness
     from dwd.base.releases import THIS_SERIES
     from dwd.features.upgrade.kubernetes.core import release_check
@@ -63,7 +67,7 @@ def examine(
         faults = tuple(map(str, faults_of(load(config, os.environ), OsFiles(), clock=SystemClock())))
     except DwError as error:
         faults = (" ".join(error.message.split()),)
-    say("\n".join(faults) or "the settings are good")
+    say("\n".join(faults) or "the settings are valid")
     try:
         report.write_bytes(release_check.report(Fitness(series=THIS_SERIES, faults=faults)))
     except OSError as error:

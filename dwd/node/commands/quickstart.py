@@ -20,15 +20,15 @@ if TYPE_CHECKING:
 def quickstart(
     *,
     directory: Annotated[
-        Path | None, typer.Option("--dir", help="Where the store lives; default: ~/.local/share/dwd.")
+        Path | None, typer.Option("--dir", help="Directory of the store; default: ~/.local/share/dwd.")
     ] = None,
-    s3: Annotated[str, typer.Option(help="The address for S3 clients; default: 127.0.0.1:7480.")] = "",
-    admin: Annotated[str, typer.Option(help="The address of REST and the console; default: 127.0.0.1:7490.")] = "",
-    grpc: Annotated[str, typer.Option(help="The address for dwctl and later nodes; default: 127.0.0.1:7400.")] = "",
+    s3: Annotated[str, typer.Option(help="Address for S3 clients; default: 127.0.0.1:7480.")] = "",
+    admin: Annotated[str, typer.Option(help="Address of the REST API and the console; default: 127.0.0.1:7490.")] = "",
+    grpc: Annotated[str, typer.Option(help="Address for dwctl and other nodes; default: 127.0.0.1:7400.")] = "",
 ) -> None:
-    """Run a store of one node for one person, and make it first if it is not there.
+    """Run a single-node store for personal use, and create it if it does not exist.
 
-    It keeps one copy of each object, so it does not survive the loss of its disk. More nodes can join it later.
+    It keeps one copy of each object, so a disk failure loses the data. More nodes can join later.
     """
     with importing():
         from dwd.node.main import run_daemon
@@ -46,15 +46,9 @@ def _greet(folder: Path, settings: Settings) -> None:
     from dwd.node.setup.quickstart import ENV, endpoint
 
     say(
-        f"dwd serves S3 at {endpoint(settings)}, from {folder}\n"
-        "\n"
-        "One node with one disk keeps one copy of each object (profile none). If the disk fails, all is lost.\n"
-        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n"
-        "\n"
-        "In another terminal:\n"
-        f"  . {shell_word(folder / ENV)}\n"
-        "  aws s3 mb s3://photos\n"
-        "  dwctl cluster status\n"
-        "\n"
-        "Ctrl-C stops the store. The same command starts it again."
+        f"dwd is serving S3 at {endpoint(settings)}, from {folder}\n\n"
+        "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
+        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"
+        f"In another terminal:\n  . {shell_word(folder / ENV)}\n  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
+        "Press Ctrl-C to stop the store. Run the same command to start it again."
     )

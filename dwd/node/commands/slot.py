@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 
 SLOTS = Path("/opt/dwd/slots")
 
-app = typer.Typer(name="slot", help="Keep releases side by side, and switch between them.", no_args_is_help=True)
-SlotsOption = Annotated[Path, typer.Option("--slots", help="The directory of slots.")]
-ReleaseArgument = Annotated[str, typer.Argument(help="Like 1.2.0.")]
+app = typer.Typer(name="slot", help="Install releases side by side, and switch between them.", no_args_is_help=True)
+SlotsOption = Annotated[Path, typer.Option("--slots", help="Slots directory.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="Release number, like 1.2.0.")]
 
 
 @app.command(epilog="Example: dwd slot keygen release.key")
 def keygen(
-    file: Annotated[Path, typer.Argument(help="Where the private key goes.")], as_json: JsonFlag = False
+    file: Annotated[Path, typer.Argument(help="File to write the private key to.")], as_json: JsonFlag = False
 ) -> None:
-    """Make a key to sign artefacts with. Its public key goes to FILE.pub."""
+    """Create a key for signing release artifacts. The public key is written to FILE.pub."""
     from dwd.net.keys.signing_keys import write_signing_key
     from dwd.runtime.private_files import write_private
 
@@ -41,9 +41,11 @@ def keygen(
 
 @app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.2.0.slot")
 def pack(
-    wheels: Annotated[list[Path], typer.Argument(help="The wheels of dwd and its dependencies, or their directories.")],
-    key: Annotated[Path, typer.Option(help="The private key to sign with.")],
-    out: Annotated[Path, typer.Option("--out", "-o", help="The artefact to write.")],
+    wheels: Annotated[
+        list[Path], typer.Argument(help="Wheels of dwd and its dependencies, or directories that contain them.")
+    ],
+    key: Annotated[Path, typer.Option(help="Private key to sign with.")],
+    out: Annotated[Path, typer.Option("--out", "-o", help="Artifact file to write.")],
     as_json: JsonFlag = False,
 ) -> None:
     """Pack a release and its libraries into one signed file."""
@@ -53,34 +55,34 @@ def pack(
 
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
-    said = f"{out} holds {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
+    said = f"{out} contains {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
     say(json.dumps(facts) if as_json else f"{said}\nnext, on every node: dwd slot install {shell_word(out.name)}")
 
 
 @app.command(epilog="Example: dwd slot trust release.key.pub")
 def trust(
-    file: Annotated[Path, typer.Argument(help="A public key, from `dwd slot keygen`.")],
+    file: Annotated[Path, typer.Argument(help="Public key from `dwd slot keygen`.")],
     slots: SlotsOption = SLOTS,
     as_json: JsonFlag = False,
 ) -> None:
-    """Allow artefacts that this key has signed to be installed here. Run it as root."""
+    """Trust artifacts signed with this key on this machine. Run it as root."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
     changed = ReleaseDirectory(slots).trust(file)
-    said = f"{file.stem} is trusted {'now' if changed else 'already'}"
+    said = f"{file.stem} is {'now' if changed else 'already'} trusted"
     say(json.dumps({"key": file.stem, "changed": changed}) if as_json else said)
 
 
 @app.command(epilog="Example: dwd slot install dwd-1.2.0.slot")
 def install(
-    artefact: Annotated[Path, typer.Argument(help="From `dwd slot pack`, and signed by a trusted key.")],
+    artefact: Annotated[Path, typer.Argument(help="Artifact from `dwd slot pack`, signed with a trusted key.")],
     slots: SlotsOption = SLOTS,
     libraries: Annotated[
-        Path | None, typer.Option(help="Borrow missing dependencies from this environment. They are not signed.")
+        Path | None, typer.Option(help="Use this environment for missing dependencies. They are not signed.")
     ] = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Install a release beside the others. Run it as root. It starts nothing, and repeating it is safe."""
+    """Install a release alongside the others. Run it as root. Does not start the release. Safe to repeat."""
     from dwd.features.upgrade.slots import installer
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
@@ -89,11 +91,11 @@ def install(
 
 @app.command(epilog="Example: dwd slot adopt /opt/dwd")
 def adopt(
-    environment: Annotated[Path, typer.Argument(help="A virtual environment with dwd in it.")],
+    environment: Annotated[Path, typer.Argument(help="Virtual environment in which dwd is installed.")],
     slots: SlotsOption = SLOTS,
     as_json: JsonFlag = False,
 ) -> None:
-    """Make a slot of an installation that is there already, by a link. Run it as root."""
+    """Link an existing installation as a slot. Run it as root."""
     from dwd.features.upgrade.slots import installer
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
@@ -108,7 +110,7 @@ def _tell_shelved(done: InstallResult, *, as_json: bool) -> None:
 
 @app.command("list", epilog="Example: dwd slot list --config /etc/dwd/dwd.toml")
 def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
-    """Show the installed releases, which of them is active, and how it has fared."""
+    """List the installed releases, and show the active release and its status."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently
     from dwd.node.upgrade.slot_listing import listing_of
@@ -122,12 +124,14 @@ def activate(
     release: ReleaseArgument,
     config: ConfigOption = None,
     slots: SlotsOption = SLOTS,
-    force: Annotated[bool, typer.Option("--force", help="Do not ask the release whether it can run here.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Skip the check that the release can run on this node.")
+    ] = False,
     as_json: JsonFlag = False,
 ) -> None:
-    """Switch this node to a release, and wait until it serves. Run it as root or as the daemon's user.
+    """Switch this node to a release, and wait until it is ready. Run it as root or as the daemon's user.
 
-    It does not look at the other nodes. `dwctl upgrade start` switches a whole cluster safely.
+    This command does not check the other nodes. Use `dwctl upgrade start` to switch a whole cluster safely.
     """
     from dwd.base.releases import Release
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
@@ -144,7 +148,7 @@ def activate(
             settings, config, ReleaseDirectory(slots), wanted, force=force, clock=SystemClock(), report=report
         )
     )
-    said = f"{wanted} serves" if serves else f"{wanted} is active, and no supervisor runs\nnext: dwd slot run"
+    said = f"{wanted} is running" if serves else f"{wanted} is active, but no supervisor is running\nnext: dwd slot run"
     say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)
 
 
@@ -153,7 +157,9 @@ def remove(
     release: ReleaseArgument,
     config: ConfigOption = None,
     slots: SlotsOption = SLOTS,
-    force: Annotated[bool, typer.Option("--force", help="Remove it although it is the way back.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Remove the release even if it is the rollback target.")
+    ] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Remove a release that is neither active nor in use. Run it as root."""
@@ -167,7 +173,7 @@ def remove(
 
 @app.command(epilog="Example: dwd slot prune --config /etc/dwd/dwd.toml")
 def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
-    """Remove the releases that are older than the active one and than the way back. Run it as root."""
+    """Remove releases older than both the active release and the rollback target. Run it as root."""
     from dwd.features.upgrade.slots import cleanup
 
     link = _link(config, slots)
@@ -188,14 +194,19 @@ def _link(config: Path | None, slots: Path) -> ActiveLink:
 def run(
     config: ConfigOption = None,
     slots: SlotsOption = SLOTS,
-    initial: Annotated[str, typer.Option(help="The release to run if none is active yet; default: the only one.")] = "",
-    ready_seconds: Annotated[float, seconds_option(1, "A new release must be ready within so long.")] = 300,
+    initial: Annotated[
+        str, typer.Option(help="Release to run if none is active yet; default: the only one installed.")
+    ] = "",
+    ready_seconds: Annotated[float, seconds_option(1, "Time within which a new release must become ready.")] = 300,
     probation_seconds: Annotated[
-        float, seconds_option(0, "Until a new release has served so long, three crashes undo the switch.")
+        float,
+        seconds_option(0, "Probation time of a new release. Three crashes within this time roll back the switch."),
     ] = 600,
-    stop_seconds: Annotated[float, seconds_option(1, "A daemon that takes longer to stop is killed.")] = 75,
+    stop_seconds: Annotated[float, seconds_option(1, "Time to wait for the daemon to stop before killing it.")] = 75,
 ) -> None:
-    """Run the active release until SIGTERM or SIGINT. Restart it when it ends, and switch when the cluster says so."""
+    """Run the active release until SIGTERM or SIGINT. Restarts it if it exits, and switches releases when the cluster
+    requests it.
+    """
     with importing():
         from dwd.base.releases import Release
         from dwd.features.upgrade.slots.release_directory import ReleaseDirectory

@@ -13,7 +13,7 @@ from dwd.base.units import format_bytes
 from dwd.runtime.config.values import Address
 
 _KINDS: Mapping[object, str] = {
-    tuple: "several of host:port, in the environment separated by commas",
+    tuple: "a list of host:port (comma-separated in an environment variable)",
     bool: "true or false",
     int: "a whole number",
     float: "a number",
@@ -66,7 +66,7 @@ def rules_of(field: FieldInfo) -> Iterator[tuple[str, str]]:
     elif is_size(field):
         yield "size", "bytes, or a size like 64MiB"
     else:
-        yield "type", next((words for kind, words in _KINDS.items() if kind in kinds), "a text")
+        yield "type", next((words for kind, words in _KINDS.items() if kind in kinds), "a string")
     for constraint in field.metadata:
         for rule in getattr(constraint, "rules", ()):
             yield rule.name, rule.allowed

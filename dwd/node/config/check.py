@@ -44,7 +44,11 @@ def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -
 def _clock(clock: Clock) -> Iterator[Fault]:
     now = datetime.fromtimestamp(clock.unix_ms() / 1000, UTC)
     if not EARLIEST <= now < LATEST:
-        yield Fault(path="", message=f"this machine's clock says {now:%Y-%m-%d %H:%M} UTC", hint="set it, run NTP")
+        yield Fault(
+            path="",
+            message=f"this machine's clock shows {now:%Y-%m-%d %H:%M} UTC",
+            hint="correct the clock and enable NTP",
+        )
 
 
 def _fips(settings: Settings) -> Iterator[Fault]:
@@ -57,7 +61,7 @@ def _fips(settings: Settings) -> Iterator[Fault]:
 
 def _hook(program: Path | None) -> Iterator[Fault]:
     if program is not None and not (os.access(program, os.X_OK) and portable.is_file(program)):
-        yield Fault(path="upgrade.hook", message=f"{program} is no program that this user may run")
+        yield Fault(path="upgrade.hook", message=f"{program} is not executable by this user")
 
 
 def _directories(settings: Settings) -> Iterator[Fault]:
@@ -68,8 +72,8 @@ def _directories(settings: Settings) -> Iterator[Fault]:
         if not portable.is_dir(device.path):
             yield Fault(
                 path=place,
-                message=f"{device.path} is not there",
-                hint="mount the disk, or make the directory: dwd makes none where a disk may be missing",
+                message=f"{device.path} does not exist",
+                hint="mount the disk, or create the directory; dwd does not create it, because a disk may be missing",
             )
         elif not os.access(device.path, os.R_OK | os.W_OK | os.X_OK):
             yield Fault(path=place, message=f"{device.path} is not writable by this user")
@@ -82,12 +86,12 @@ def _creatable(place: str, path: Path) -> Iterator[Fault]:
         while not portable.exists(existing) and existing != existing.parent:
             existing = existing.parent
     except OSError as error:
-        yield Fault(path=place, message=f"{path} cannot be reached: {error.strerror}")
+        yield Fault(path=place, message=f"cannot access {path}: {error.strerror}")
         return
     if not portable.is_dir(existing):
         yield Fault(path=place, message=f"{existing} is not a directory")
     elif not os.access(existing, os.R_OK | os.W_OK | os.X_OK):
-        what = f"{path} is not writable" if existing == path else f"{path} cannot be made in {existing}"
+        what = f"{path} is not writable" if existing == path else f"{path} cannot be created in {existing}"
         yield Fault(path=place, message=f"{what} by this user")
 
 
@@ -100,7 +104,7 @@ def _identity(settings: Settings, clock: Clock) -> Iterator[Fault]:
     except DwError as error:
         yield Fault(path="node.identity_dir", message=error.message, hint=error.hint)
     except OSError as error:
-        yield Fault(path="node.identity_dir", message=f"{directory} cannot be read: {error.strerror}")
+        yield Fault(path="node.identity_dir", message=f"cannot read {directory}: {error.strerror}")
 
 
 def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
@@ -113,7 +117,7 @@ def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
         if certificate is None or key is None:
             continue
         unreadable = [
-            Fault(path=f"tls.{listener}_{name}", message=f"{path} cannot be read: {reason}")
+            Fault(path=f"tls.{listener}_{name}", message=f"cannot read {path}: {reason}")
             for name, path in (("certificate", certificate), ("key", key))
             if (reason := _unreadable(path)) is not None
         ]
@@ -130,11 +134,9 @@ def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator
         load_pair(server_context(), read_keys(certificate), read_keys(key))
     except OSError as error:
         reason = getattr(error, "reason", None) or error
-        yield Fault(path=f"tls.{listener}_key", message=f"{key} does not belong to {certificate}: {reason}")
+        yield Fault(path=f"tls.{listener}_key", message=f"{key} does not match {certificate}: {reason}")
     if key.stat().st_mode & 0o007:
-        yield Fault(
-            path=f"tls.{listener}_key", message=f"{key} can be read by everybody", hint=f"chmod 640 {shell_word(key)}"
-        )
+        yield Fault(path=f"tls.{listener}_key", message=f"{key} is world-readable", hint=f"chmod 640 {shell_word(key)}")
 
 
 def _unreadable(path: Path) -> str | None:

@@ -18,7 +18,7 @@ class Fault:
     message: str
     hint: str = ""
     rule: str = "fit"
-    allowed: str = "a value that fits the other settings and this machine"
+    allowed: str = "a value that is consistent with the other settings and this machine"
 
     @property
     def told(self) -> dict[str, str]:
@@ -32,8 +32,10 @@ class Fault:
 
 def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
     """One error that lists all `faults` of `source`, a line each. Its fields are those of the first."""
-    count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
+    count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
     lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
-    refusal = Refusal(code="config.invalid", message="\n".join(lines), hint="`dwd config` explains every key")
+    refusal = Refusal(
+        code="config.invalid", message="\n".join(lines), hint="run `dwd config` for a description of every key"
+    )
     first = faults[0]
     return refused(first.path.partition(" ")[0] or "settings", first.rule, first.allowed, refusal, faults=len(faults))

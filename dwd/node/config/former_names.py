@@ -33,13 +33,13 @@ class FormerName:
     @property
     def fault(self) -> Fault:
         """What people are told. It is only a warning while the name `works`."""
-        message = f"has been called {self.now} since dwd {series_at(self.version).name}"
+        message = f"was renamed to {self.now} in dwd {series_at(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:
             message, hint = f"{message}, and both are set", "keep one of them"
         else:
-            hint += " once the upgrade is finalised"
-        return Fault(path=self.found, message=message, hint=hint, rule="key", allowed=f"{self.now} alone")
+            hint += " after the upgrade is finalized"
+        return Fault(path=self.found, message=message, hint=hint, rule="key", allowed=f"only {self.now}")
 
 
 def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:

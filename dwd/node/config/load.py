@@ -104,16 +104,16 @@ def _parse(path: Path) -> tuple[Tree, list[Fault]]:
     try:
         return parse_toml(read_text(path, bytes_max=FILE_BYTES_MAX)), []
     except ValueError as error:
-        return {}, [_file_fault(message=f"is not TOML: {error}")]
+        return {}, [_file_fault(message=f"is not valid TOML: {error}")]
     except FileNotFoundError as error:
         raise NotFound(
-            "config.missing", f"there is no {path}", hint="`dwd config` prints one that explains every key"
+            "config.missing", f"{path} does not exist", hint="run `dwd config` to print a sample settings file"
         ) from error
     except OSError as error:
         if error.errno == errno.EFBIG:
             return {}, [_file_fault(message=f"is larger than {FILE_BYTES_MAX} bytes")]
         if error.errno == errno.EILSEQ:
-            return {}, [_file_fault(message=f"is not TOML: {error.strerror}")]
+            return {}, [_file_fault(message=f"is not valid TOML: {error.strerror}")]
         raise StorageFailed("config.unreadable", f"cannot read {path}: {error.strerror}") from error
 
 
@@ -131,7 +131,7 @@ def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> li
             continue
         if variable not in known:
             faults.append(
-                _key_fault(path=variable, message="no such setting in the environment", hint=_nearest(variable, known))
+                _key_fault(path=variable, message="unknown setting in the environment", hint=_nearest(variable, known))
             )
             continue
         section, key = known[variable]
@@ -150,7 +150,7 @@ def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
         here = (*place, key)
         if key not in model.model_fields:
             del tree[key]
-            what = "no such section" if not place else "no such key"
+            what = "unknown section" if not place else "unknown key"
             faults.append(_key_fault(path=_path(here), message=what, hint=_suggest(key, model, place)))
         elif key in sections:
             nested = tree[key]
@@ -195,7 +195,7 @@ def _message(place: Place, detail: Mapping[str, Any]) -> str:
         case "tuple_type" if len(place) > 1:
             return "must be a list"
         case "tuple_type":
-            return f"must be written [[{place[0]}]], once for each"
+            return f"must be written as [[{place[0]}]], once per entry"
         case _:
             pass
     message = str(detail["msg"]).removeprefix("Value error, ")

@@ -38,34 +38,43 @@ DEVICES_MAX = 64
 
 
 class Stop(Section):
-    """What the daemon does between SIGTERM and its end. Let its supervisor wait 15 s longer than both times."""
+    """Graceful shutdown after SIGTERM. Set the supervisor's stop timeout to the sum of both times plus 15 s."""
 
     notice_seconds: float = Field(
         default=0.0,
         ge=0,
         le=300,
-        description="How long it takes new connections while /health/ready fails already. Behind a load balancer, "
-        "set the time that its checks need to notice.",
+        description=(
+            "How long the node still accepts new connections after /health/ready starts to fail. Behind a load "
+            "balancer, set this to the time that its health checks need to notice."
+        ),
     )
     drain_seconds: float = Field(
-        default=30.0, ge=1, le=3_600, description="How long requests in progress may then take before they are cut."
+        default=30.0,
+        ge=1,
+        le=3_600,
+        description="How long requests in progress may take after that before they are aborted.",
     )
 
 
 class Rpc(Section):
-    """How fragments travel between nodes. Everything else always goes over gRPC with mutual TLS."""
+    """Transport for fragments between nodes. All other traffic always uses gRPC with mutual TLS."""
 
     bulk: BulkMode = Field(
         default=BulkMode.OFF,
-        description="off: over gRPC with mutual TLS. clear: on sockets of their own without TLS, between nodes that "
-        "both say so. That is cheaper, but whoever can tap the network can read, change and delete stored data.",
+        description=(
+            "off: use gRPC with mutual TLS. clear: use separate sockets without TLS if both nodes set this. That "
+            "is cheaper, but anyone with access to the network can read, change and delete stored data."
+        ),
     )
     bulk_port: int = Field(
         default=0,
         ge=0,
         le=65_535,
-        description="The port of those sockets, on the host of listen.grpc. 0 takes a free one; behind a firewall "
-        "name one, usually 7403. Nodes that cannot reach it use gRPC.",
+        description=(
+            "Port of those sockets, on the host of listen.grpc. 0 picks a free port; behind a firewall, set a "
+            "fixed one, usually 7403. Nodes that cannot reach it use gRPC."
+        ),
     )
 
 
@@ -134,16 +143,16 @@ def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
         if address.collides_with(reserved):
             yield Fault(
                 path=name,
-                message=f"{address} is the supervisor's, {SUPERVISOR_PORT_OFFSET} ports above listen.grpc",
-                hint=f"give {name} another port, and open that in the firewall",
+                message=f"{address} is reserved for the supervisor, {SUPERVISOR_PORT_OFFSET} ports above listen.grpc",
+                hint=f"use another port for {name}, and open it in the firewall",
             )
 
 
 def _advisories(told: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     if told.database and told.pip_audit:
-        yield _fault(("advisories.pip_audit", "advisories.database"), "is set beside database: a node has one source")
+        yield _fault(("advisories.pip_audit", "advisories.database"), "cannot be set together with database")
     if told.database and not told.public_key:
-        yield _fault(("advisories.public_key", "advisories.database"), "is needed to verify the database")
+        yield _fault(("advisories.public_key", "advisories.database"), "is required to verify the database")
 
 
 def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -151,21 +160,23 @@ def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     if listen.grpc.is_wildcard and listen.advertise is None:
         yield _fault(
             ("listen.advertise", "listen.grpc"),
-            f"is needed because listen.grpc is the wildcard {listen.grpc}",
-            hint='say where other nodes reach this one, like "10.0.0.5:7400"',
+            f"is required because listen.grpc is the wildcard address {listen.grpc}",
+            hint='set the address at which other nodes reach this node, like "10.0.0.5:7400"',
         )
     if listen.advertise is not None and listen.advertise.is_wildcard:
-        yield _fault(("listen.advertise",), f"{listen.advertise} is a wildcard: nobody can call it")
+        yield _fault(
+            ("listen.advertise",), f"{listen.advertise} is a wildcard address, which other nodes cannot connect to"
+        )
     if listen.advertise is not None and listen.advertise.port == 0 and listen.grpc.port != 0:
-        yield _fault(("listen.advertise",), "must name a port")
+        yield _fault(("listen.advertise",), "must include a port")
     for index, seed in enumerate(settings.cluster.seeds):
         if seed.is_wildcard or seed.port == 0:
-            yield _fault((f"cluster.seeds[{index}]",), f"{seed} is no address that can be called")
+            yield _fault((f"cluster.seeds[{index}]",), f"{seed} is not an address that nodes can connect to")
     taken: dict[int, list[tuple[str, Address]]] = {}
     for name, address in settings.bound.items():
         for other, theirs in taken.get(address.port, []):
             if address.collides_with(theirs):
-                yield _fault((name, other), f"{address} is taken by {other} already")
+                yield _fault((name, other), f"{address} is already used by {other}")
         taken.setdefault(address.port, []).append((name, address))
 
 
@@ -178,7 +189,7 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     if _inside(node.identity_dir, node.data_dir):
         yield _fault(
             ("node.identity_dir", "node.data_dir"),
-            f"{node.identity_dir} lies in data_dir: wiping the data would lose the node's identity",
+            f"{node.identity_dir} is inside data_dir, so wiping the data would delete the node's identity",
         )
     seen: dict[Path, int] = {}
     for index, device in enumerate(settings.device):
@@ -186,13 +197,13 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         if not device.path.is_absolute():
             yield _fault((place,), f"{device.path} must be an absolute path")
         if _inside(device.path, node.identity_dir) or device.path == node.data_dir:
-            yield _fault((place, "node.data_dir"), f"{device.path} must be a directory of its own")
+            yield _fault((place, "node.data_dir"), f"{device.path} must be a dedicated directory")
         for other, number in seen.items():
             if _inside(device.path, other) or _inside(other, device.path):
                 yield _fault(
                     (place, f"device[{number}].path"),
-                    f"{device.path} and device[{number}] at {other} are not distinct",
-                    hint="every device is its own directory, best on its own disk",
+                    f"{device.path} overlaps with device[{number}] at {other}",
+                    hint="use a separate directory for each device, ideally on its own disk",
                 )
         seen.setdefault(device.path, index)
     if settings.device and not any(device.weight > 0 for device in settings.device):
@@ -206,15 +217,15 @@ def _certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]
     ):
         yield _fault(
             ("tls.postgres_certificate", "postgres.listen", "postgres.enabled"),
-            f"is needed because other machines reach {postgres.listen}",
-            hint="where something in front of dwd does TLS, set [postgres] tls_proxy",
+            f"is required because other machines can reach {postgres.listen}",
+            hint="if a proxy in front of dwd terminates TLS, set [postgres] tls_proxy",
         )
     for listener in ("s3", "admin", "postgres"):
         names = (f"{listener}_certificate", f"{listener}_key")
         given = [getattr(settings.tls, name) is not None for name in names]
         if given[0] != given[1]:
             missing, present = (names[1], names[0]) if given[0] else names
-            yield _fault((f"tls.{missing}", f"tls.{present}"), f"is missing beside {present}: they come in pairs")
+            yield _fault((f"tls.{missing}", f"tls.{present}"), f"is required when {present} is set")
 
 
 def _sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -223,7 +234,7 @@ def _sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         yield _fault(
             ("raft.election_ticks", "raft.heartbeat_ticks"),
             f"{raft.election_ticks} must be at least three times heartbeat_ticks ({raft.heartbeat_ticks})",
-            hint="one lost heartbeat must not start an election",
+            hint="a single lost heartbeat must not trigger an election",
         )
     if raft.trailing_entries >= raft.snapshot_entries:
         yield _fault(

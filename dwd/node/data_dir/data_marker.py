@@ -35,7 +35,7 @@ def read_marker(files: Files, path: Path) -> DataMarker:
         found = json.loads(files.read(path))
         form = int(str(found["format"]).partition(" ")[0])
         if form > FORMAT:
-            message = f"{path.parent} has format {found['format']}, this dwd reads up to {FORMAT}"
+            message = f"{path.parent} has format {found['format']}, but this dwd supports formats up to {FORMAT}"
             raise VersionRefused("node.data_format", message, hint="run the newer dwd that wrote it")
         return DataMarker(
             cluster=found["cluster_id"],
@@ -44,12 +44,12 @@ def read_marker(files: Files, path: Path) -> DataMarker:
             series=str(found.get("series", _FIRST.name)),
         )
     except (ValueError, KeyError, TypeError) as error:
-        raise Corrupt("node.data_marker", f"{path} cannot be read") from error
+        raise Corrupt("node.data_marker", f"cannot read {path}") from error
 
 
 def write_marker(files: Files, path: Path, *, cluster: str, node: str, version: int) -> None:
     """It is durable when this returns. Raises StorageFailed."""
     series = series_at(version).name
-    form = f"{FORMAT} (finalised at dwd {series})" if version > _FIRST.version else 1
+    form = f"{FORMAT} (finalised at dwd {series})" if version > _FIRST.version else 1  # stored text
     content = {"format": form, "cluster_id": cluster, "node_id": node, "version": version, "series": series}
     files.write_durably(path, json.dumps(content).encode() + b"\n")

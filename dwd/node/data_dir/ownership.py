@@ -34,15 +34,18 @@ def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
     if os.geteuid() == 0 and others:
         raise PermissionDenied(
             "node.foreign_link",
-            f"{directory} belongs to user {owner.st_uid}, but user {min(others)} decides where its links lead",
-            hint="if you made those links, write the directory's real path into node.identity_dir",
+            (
+                f"{directory} belongs to user {owner.st_uid}, but user {min(others)} controls the symbolic links "
+                "in its path"
+            ),
+            hint="if you created these links, set node.identity_dir to the directory's real path",
         )
     if os.geteuid() == owner.st_uid:
         return
     if os.geteuid() != 0:
         raise PermissionDenied(
             code,
-            f"{directory} belongs to user {owner.st_uid}, this is user {os.geteuid()}",
+            f"{directory} belongs to user {owner.st_uid}, but this command runs as user {os.geteuid()}",
             hint="run it as root, or as the daemon's user: sudo -u dwd dwd …",
         )
     os.setgroups([])

@@ -48,8 +48,8 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
         os.close(descriptor)
         raise Conflict(
             "node.already_running",
-            f"another dwd uses {paths.data}",
-            hint="one daemon a data directory: stop the other, or give this one its own node.data_dir",
+            f"another dwd process is using {paths.data}",
+            hint="stop the other daemon, or use a different node.data_dir for this one",
         ) from error
     try:
         fresh = not check_owner(files, paths, cluster=cluster, node=node)
@@ -71,7 +71,7 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
         if strangers:
             raise StorageFailed(
                 "node.data_unknown",
-                f"{paths.data} holds {', '.join(strangers[:5])} but no {paths.owner.name}",
+                f"{paths.data} contains {', '.join(strangers[:5])} but no {paths.owner.name}",
                 hint="point node.data_dir at an empty directory, or at this node's data",
             )
         return False
@@ -79,8 +79,10 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
     if found.cluster != cluster or found.node != hex_id(node):
         raise VersionRefused(
             "node.wrong_data",
-            f"{paths.data} belongs to node {found.node} of cluster {found.cluster}, "
-            f"the identity here is node {hex_id(node)} of cluster {cluster}",
+            (
+                f"{paths.data} belongs to node {found.node} of cluster {found.cluster}, but the identity is node "
+                f"{hex_id(node)} of cluster {cluster}"
+            ),
             hint="point node.data_dir and node.identity_dir at the same node",
         )
     require_not_later(found.version, f"the data in {paths.data}", series=found.series)

@@ -46,7 +46,7 @@ class StartTokens:
         known = self._current.get(str(directory))
         old = known is not None and self._present(directory) not in known
         if old:
-            _log.warning("directory is an older copy of what this node last ran with", path=str(directory))
+            _log.warning("directory is older than the one this node last used", path=str(directory))
         return old
 
     def renew(self, directory: Path) -> None:

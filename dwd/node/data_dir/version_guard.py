@@ -99,4 +99,4 @@ async def guard_version(node_context: NodeContext, metadata: Metadata) -> AsyncI
         try:
             await worker.mark()
         except DwError as error:
-            _log.error("the active version cannot be written down", code=error.code, error=error.message)
+            _log.error("cannot save the active version", code=error.code, error=error.message)

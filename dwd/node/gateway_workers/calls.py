@@ -146,7 +146,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 def log_defect(task: str, error: BaseException) -> None:
     """Logs a task that failed by a bug. Whoever waits for a task deals with its other errors."""
     if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
-        _log.error("a task between daemon and gateway worker failed", task=task, exc_info=error)
+        _log.error("a task between the daemon and a gateway worker failed", task=task, exc_info=error)
 
 
 class _Rules:
@@ -163,9 +163,11 @@ class _Rules:
         return _FAILED, wire.encode(error)
 
     def too_many(self) -> DwError:
-        return Busy("gateway.daemon_busy", "too many requests wait for this node's daemon", hint="try again")
+        return Busy(
+            "gateway.daemon_busy", "too many requests are waiting for this node's daemon", hint="retry the request"
+        )
 
 
 def _unanswered(asked: Pending[Pieces, Verb, Any], why: DwError) -> DwError:
     kind = OutcomeUnknown if asked.sent and asked.tag in _CHANGING else Unavailable
-    return kind("gateway.no_answer", f"a process of this node gave no answer: {why.message}", hint="try another node")
+    return kind("gateway.no_answer", f"a process on this node did not respond: {why.message}", hint="try another node")

@@ -42,7 +42,9 @@ class LocalDialer(BulkDialer):
                 far.close()
                 _ = failed.pop_all()
         except OSError as error:
-            raise Unavailable("gateway.no_stream", f"this node's daemon takes no stream: {error.strerror}") from error
+            raise Unavailable(
+                "gateway.no_stream", f"cannot open a stream to this node's daemon: {error.strerror}"
+            ) from error
         carrier = await SocketCarrier.over(near)
         ending.callback(carrier.cut)
         return carrier

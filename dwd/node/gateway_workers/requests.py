@@ -23,7 +23,7 @@ _values = attrgetter(*_FIELDS)
 
 _UNSEEN = counter(
     "dwd.gateway.workers.unobserved",
-    "Requests that a gateway worker finished and could not tell its daemon of",
+    "Requests that a gateway worker completed but could not report to its daemon",
     "{request}",
     needed_by=Audience.AUDITORS,
 )

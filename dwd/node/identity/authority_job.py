@@ -34,11 +34,11 @@ from dwd.runtime.concurrency import map_concurrent
 A = TypeVar("A")
 
 STEPS = (
-    "make a new authority",
-    "have all nodes trust it",
-    "give operators time",
-    "sign with it",
-    "renew all nodes",
+    "create the new CA",
+    "wait for all nodes to trust it",
+    "wait for operators",
+    "sign with the new CA",
+    "renew node certificates",
 )
 READ_SECONDS = 10.0
 LOOK_SECONDS = 1.0
@@ -116,22 +116,24 @@ class RotateAuthorityKind:
         signing = authority_name(_cluster(topology).authority_certificate)
         if (row := _staged(topology)) is not None:
             raise Conflict(
-                "authority.rotating", f"authority {row.name} is being put in place already", hint="see `dwctl job list`"
+                "authority.rotating", f"a rotation to CA {row.name} is already in progress", hint="see `dwctl job list`"
             )
         old = sorted(node.name for node in topology.nodes if node.version_newest < AUTHORITIES_VERSION)
         if old:
             raise SafetyRefused(
-                "authority.old_nodes", f"nodes whose dwd is too old: {first_few(old)}", hint="upgrade them first"
+                "authority.old_nodes", f"dwd is too old on these nodes: {first_few(old)}", hint="upgrade them first"
             )
         _, away = await self._nodes.lacking(lambda _: True)
-        warnings = [f"waits until they are back, or removed: {first_few(away)}"] if away else []
+        warnings = [f"the job waits until these nodes are back or removed: {first_few(away)}"] if away else []
         if minutes == 0:
-            warnings.append("operators get no time: whose dwctl has not spoken to the cluster meanwhile trusts no node")
+            warnings.append(
+                "no grace period: operators who run no dwctl command during the rotation will trust no node"
+            )
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"a new authority takes over from {signing} on {len(topology.nodes)} nodes",
-                f"operators have {format_duration(minutes * 60)}: any command of dwctl takes over the new authority",
+                f"a new CA replaces {signing} on {len(topology.nodes)} nodes",
+                f"operators have {format_duration(minutes * 60)} to run any dwctl command, which picks up the new CA",
                 f"{signing} stays trusted until it is dropped: dwctl cluster authority drop {signing}",
             ),
             warnings=tuple(warnings),
@@ -149,22 +151,24 @@ class RotateAuthorityKind:
                     await self._make(job)
             case 1:
                 name = _required(new)
-                await self._nodes.wait_for(job, lambda held: name in held.trusted, "do not trust it yet")
+                await self._nodes.wait_for(
+                    job, lambda held: name in held.trusted, "nodes that do not trust the new CA yet"
+                )
             case 2:
                 await self._give_time(job, old)
             case 3:
                 await self._switch(job, _required(new), old)
             case 4:
                 name = _required(new)
-                await self._nodes.wait_for(job, lambda held: held.issuer == name, "have no certificate of it yet")
+                await self._nodes.wait_for(job, lambda held: held.issuer == name, "nodes without a new certificate")
             case _:
                 raise InvariantViolation(f"{self.name} has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
         old = str(json.loads(job.plan.details)["from"])
         name = _required(await self._new(old))
-        await self._nodes.wait_for(job, lambda held: held.issuer == name, "have no certificate of it yet")
-        job.conclude(f"authority {name} signs; {old} is trusted until dwctl cluster authority drop {old}")
+        await self._nodes.wait_for(job, lambda held: held.issuer == name, "nodes without a new certificate")
+        job.conclude(f"CA {name} is active; {old} stays trusted until you run dwctl cluster authority drop {old}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Take back a new authority that does not sign yet; one that does stays."""
@@ -199,14 +203,18 @@ class RotateAuthorityKind:
             left = stamp_ms(row.since) / 1000 + minutes * 60 - self._clock.unix_ms() / 1000
             if left <= 0:
                 return
-            await job.report(blocker=f"operators have {format_duration(left)} to run any dwctl command; {old} signs")
+            await job.report(
+                blocker=f"operators, who have {format_duration(left)} to run any dwctl command; {old} is still active"
+            )
             await job.wait(min(left, LOOK_SECONDS))
 
     async def _switch(self, job: RunningJob, name: str, old: str) -> None:
         while unaware := await self._tell_regions():
-            await job.report(blocker=f"regions that do not trust it yet: {first_few(unaware)}")
+            await job.report(blocker=f"regions that do not trust the new CA yet: {first_few(unaware)}")
             await job.wait(LOOK_SECONDS)
-        nodes = await self._nodes.wait_for(job, lambda held: name in held.trusted, "do not trust it yet")
+        nodes = await self._nodes.wait_for(
+            job, lambda held: name in held.trusted, "nodes that do not trust the new CA yet"
+        )
         await _propose(job, SwitchAuthority(name=name, old=old, nodes=nodes))
 
 
@@ -228,33 +236,37 @@ class DropAuthorityKind:
         topology = await self._nodes.topology()
         if name == authority_name(_cluster(topology).authority_certificate):
             raise SafetyRefused(
-                "authority.signs", f"authority {name} signs all certificates", hint="`dwctl cluster authority rotate`"
+                "authority.signs",
+                f"CA {name} is active and signs all certificates",
+                hint="run `dwctl cluster authority rotate` first",
             )
         row = next((row for row in topology.authority_rows if row.name == name), None)
         if row is None:
             raise NotFound(
-                "authority.unknown", f"no authority {name[:64]}", hint="`dwctl cluster authority show` names them"
+                "authority.unknown",
+                f"CA {name[:64]} not found",
+                hint="run `dwctl cluster authority show` to list the CAs",
             )
         if row.state is AuthorityState.NEW:
             raise SafetyRefused(
                 "authority.rotating",
-                f"authority {name} is being put in place",
-                hint="cancel that job: `dwctl job list`",
+                f"a rotation to CA {name} is in progress",
+                hint="cancel the rotation job; see `dwctl job list`",
             )
         _, missing = await self._nodes.lacking(lambda held: held.issuer != name)
         if missing:
             raise SafetyRefused(
                 "authority.in_use",
-                f"nodes that have a certificate of it, or do not answer: {first_few(missing)}",
-                hint="bring them back, or remove them: nobody would speak to them any more",
+                f"these nodes are unreachable or still use a certificate from this CA: {first_few(missing)}",
+                hint="bring them back or remove them first; otherwise they would be locked out",
             )
         return JobPlan(
-            steps=("see that no node needs it", "drop it"),
+            steps=("check that no node uses the CA", "drop the CA"),
             lines=(
-                f"authority {name} is no longer trusted",
-                "certificates of it, of operators too, are refused from then",
+                f"CA {name} will no longer be trusted",
+                "all its certificates, including operator certificates, will be rejected",
             ),
-            warnings=("operators whose certificate is of it need a new one first: dwctl operator list shows them",),
+            warnings=("operators with a certificate from this CA need a new one first; see dwctl operator list",),
             total=1,
             unit="authorities",
             details=json.dumps({"authority": name}).encode(),
@@ -262,14 +274,16 @@ class DropAuthorityKind:
 
     async def run(self, job: RunningJob) -> None:
         name = str(json.loads(job.plan.details)["authority"])
-        nodes = await self._nodes.wait_for(job, lambda held: held.issuer != name, "need it yet, or do not answer")
+        nodes = await self._nodes.wait_for(
+            job, lambda held: held.issuer != name, "nodes that are unreachable or still use the CA"
+        )
         if job.step == 1:
             await _propose(job, DropAuthority(name=name, nodes=nodes))
 
     async def verify(self, job: RunningJob) -> None:
         name = str(json.loads(job.plan.details)["authority"])
-        await self._nodes.wait_for(job, lambda held: name not in held.trusted, "trust it yet")
-        job.conclude(f"authority {name} is trusted nowhere")
+        await self._nodes.wait_for(job, lambda held: name not in held.trusted, "nodes that still trust the CA")
+        job.conclude(f"no node trusts CA {name} any more")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Change nothing: what was dropped stays dropped."""
@@ -288,7 +302,9 @@ async def _propose(job: RunningJob, command: SwitchAuthority | DropAuthority) ->
 
 def _cluster(topology: Topology) -> ClusterRow:
     if topology.cluster is None:
-        raise Unavailable("cluster.not_initialised", "this node does not know its cluster yet", hint="try again soon")
+        raise Unavailable(
+            "cluster.not_initialised", "this node has not loaded the cluster state yet", hint="retry in a few seconds"
+        )
     return topology.cluster
 
 
@@ -298,7 +314,7 @@ def _staged(topology: Topology) -> AuthorityRow | None:
 
 def _required(name: str | None) -> str:
     if name is None:
-        raise Conflict("authority.gone", "the new authority was dropped meanwhile", hint="rotate again")
+        raise Conflict("authority.gone", "the new CA was dropped during the rotation", hint="start the rotation again")
     return name
 
 
@@ -307,12 +323,12 @@ def _minutes(arguments: Mapping[str, str]) -> int:
     text = arguments.get("operators_minutes", str(OPERATORS_MINUTES))
     if unknown or not (text.isascii() and text.isdigit()) or int(text) > OPERATORS_MINUTES_MAX:
         raise InvalidArgument(
-            "job.bad_argument", f"operators_minutes is a number up to {OPERATORS_MINUTES_MAX}, and the only argument"
+            "job.bad_argument", f"the only valid argument is operators_minutes, a number up to {OPERATORS_MINUTES_MAX}"
         )
     return int(text)
 
 
 def _authority(arguments: Mapping[str, str]) -> str:
     if set(arguments) != {"authority"}:
-        raise InvalidArgument("job.bad_argument", "authority=NAME is the one argument")
+        raise InvalidArgument("job.bad_argument", "expected exactly one argument: authority=NAME")
     return arguments["authority"].strip().lower()

@@ -26,10 +26,12 @@ LEAVE_SECONDS_MAX = 3_600.0
 LEAVE_EARLY_SECONDS = 2.0
 """It ends so long before that certificate does, by itself and not by being refused."""
 
-SECONDS_LEFT = gauge("dwd.node.certificate.left", "Until this node's certificate ends", "s", needed_by=Audience.ON_CALL)
+SECONDS_LEFT = gauge(
+    "dwd.node.certificate.left", "Time until this node's certificate expires", "s", needed_by=Audience.ON_CALL
+)
 AUTHORITY_LEFT = gauge(
     "dwd.node.authority.left",
-    "Until an authority that this node trusts ends",
+    "Time until a CA that this node trusts expires",
     "s",
     labels=("authority",),
     needed_by=Audience.ON_CALL,

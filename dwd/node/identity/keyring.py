@@ -42,6 +42,6 @@ class KeyringSync:
                 self._ring.adopt(found)
                 _log.info("the cluster's keys were rotated", version=found.active_version, versions=found.versions)
         except DwError as error:
-            _log.error("this node's copy of the cluster's keys cannot be taken", error=str(error))
+            _log.error("cannot load this node's copy of the cluster keys", error=str(error))
             return
         self._seen = row.sealed_keyring

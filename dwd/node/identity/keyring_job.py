@@ -29,7 +29,7 @@ from dwd.net.pki.rewrap import Rewrapper
 
 A = TypeVar("A")
 
-STEPS = ("make the new key", "wrap keys anew", "retire the old key")
+STEPS = ("create the new key", "rewrap keys", "retire the old key")
 READ_SECONDS = 10.0
 PAGE = 500
 WAIT_SECONDS = 0.2
@@ -67,17 +67,17 @@ class RotateKind:
                 counts[kind] += len(page)
         away = [row.name for row in topology.nodes if row.liveness is Liveness.DOWN]
         wrapped = (
-            f"wrapped anew: keys of {counts[BoxKind.BUCKET]} buckets, {counts[BoxKind.NAMED_KEY]} named keys,"
-            f" {counts[BoxKind.ACCESS_KEY]} access keys, {counts[BoxKind.REMOTE]} remotes, the authority's key"
+            f"keys to rewrap: {counts[BoxKind.BUCKET]} bucket keys, {counts[BoxKind.NAMED_KEY]} named keys, "
+            f"{counts[BoxKind.ACCESS_KEY]} access keys, {counts[BoxKind.REMOTE]} remotes, the CA key"
         )
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"the cluster's keys go from version {present} to {present + 1} on {len(topology.nodes)} nodes",
+                f"the cluster keys are rotated from version {present} to {present + 1} on {len(topology.nodes)} nodes",
                 wrapped,
-                "objects are not touched",
+                "objects are not modified",
             ),
-            warnings=(f"get the new key when they return: {', '.join(sorted(away))}",) if away else (),
+            warnings=(f"these nodes get the new key when they return: {', '.join(sorted(away))}",) if away else (),
             total=sum(counts.values()),
             unit="keys",
             details=json.dumps({"from": present}, sort_keys=True).encode(),
@@ -104,7 +104,9 @@ class RotateKind:
         await self._adopted(job, lambda: self._ring.versions == (version,))
         await self._wrap(job, version)
         await note_rotation(job, self._clock)
-        job.conclude(f"all keys are wrapped by version {version}; older versions are gone from every node's ring")
+        job.conclude(
+            f"all keys are wrapped with version {version}; older versions were removed from every node's keyring"
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leave the old keys in the ring; the next rotation retires them."""
@@ -115,7 +117,9 @@ class RotateKind:
         if present == version:
             return  # an earlier runner did
         if present != version - 1:
-            raise Conflict("keyring.changed", f"the keyring is at version {present} already", hint="plan it again")
+            raise Conflict(
+                "keyring.changed", f"the keyring is already at version {present}", hint="start the rotation again"
+            )
         await self._adopted(job, lambda: self._ring.active_version == present)
         rings = self._rings(topology, self._ring.rotated())
         await _ask_again_later(job, RotateKeyring(version=version, rings=rings))
@@ -142,7 +146,7 @@ class RotateKind:
             if is_so():
                 return
             await job.wait(WAIT_SECONDS)
-        raise Unavailable("keyring.behind", f"node {hex_id(self._node)} has not got the newest keys yet")
+        raise Unavailable("keyring.behind", f"node {hex_id(self._node)} has not received the latest keys yet")
 
     async def _topology(self) -> Topology:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
@@ -173,7 +177,9 @@ async def _ask_again_later(job: RunningJob, command: RotateKeyring | RetireKeys)
 
 def _version(topology: Topology) -> int:
     if topology.cluster is None:
-        raise Unavailable("cluster.not_initialised", "this node does not know its cluster yet", hint="try again soon")
+        raise Unavailable(
+            "cluster.not_initialised", "this node has not loaded the cluster state yet", hint="retry in a few seconds"
+        )
     return topology.cluster.keyring_version
 
 

@@ -53,7 +53,9 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
         )
     except Unavailable as error:
         raise Unavailable(
-            error.code, error.message, hint=f"start this node's daemon first; it is asked at {settings.advertise}"
+            error.code,
+            error.message,
+            hint=f"start this node's daemon first; it must be reachable at {settings.advertise}",
         ) from error
     here = {hex_id(identity.node_id): _own_addresses(settings)}
     document: dict[str, Any] = {

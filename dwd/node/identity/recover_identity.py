@@ -49,7 +49,7 @@ BEHIND = timedelta(minutes=10)
 """So much earlier than the last change of control the clock may be: clocks of a cluster differ."""
 SILENT_MAX = timedelta(days=400)
 """After a longer silence the operator has to say that the clock is right."""
-NO_COPY = "take another node of the cluster, one that was a member for some time"
+NO_COPY = "use another node that has been a member of the cluster for some time"
 
 
 @frozen
@@ -82,7 +82,7 @@ def recover_identity(
     require_not_removed(files, paths, identity)
     if not files.exists(paths.owner):
         raise NotFound(
-            "recover.no_data", f"{paths.data} holds no data of this node", hint="mount its disk, or take another node"
+            "recover.no_data", f"{paths.data} contains no data of this node", hint="mount its disk, or use another node"
         )
     claim = claim_data(files, paths, cluster=identity.cluster_id, node=identity.node_id)
     try:
@@ -102,11 +102,13 @@ def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedContr
     generations = Generations(paths.groups / f"group-{hex_id(CONTROL_GROUP)}", files)
     live = generations.live()
     if live is None:
-        raise NotFound("recover.no_control", f"{paths.groups} holds no copy of control", hint=NO_COPY)
+        raise NotFound("recover.no_control", f"{paths.groups} contains no replica of the control group", hint=NO_COPY)
     reason = generations.quarantined()
     if reason is not None:
-        raise Corrupt("recover.quarantined", f"the copy of control here is not to be trusted: {reason}", hint=NO_COPY)
-    with translated("reading control"):
+        raise Corrupt(
+            "recover.quarantined", f"the local replica of the control group cannot be trusted: {reason}", hint=NO_COPY
+        )
+    with translated("reading the control group"):
         connection = database.connect_reader(live, vfs="")
         try:
             database.check_identity(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
@@ -121,7 +123,11 @@ def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedContr
 
 def _require_member(topology: Topology, identity: Identity, paths: Paths) -> None:
     if topology.cluster is None or not topology.nodes:
-        raise NotFound("recover.no_cluster", "the copy of control here knows no cluster yet", hint="take another node")
+        raise NotFound(
+            "recover.no_cluster",
+            "the local replica of the control group has no cluster state yet",
+            hint="use another node",
+        )
     if topology.node(identity.node_id) is None:
         raise removed(identity.node_id, paths)
 
@@ -137,20 +143,20 @@ def _require_expired(
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     last = datetime.fromtimestamp(stamp_ms(stopped.stamp) / 1000, UTC)
     checked = (
-        f"the clock says {_readable(now)}",
-        f"this node's certificate ran from {_readable(begins)} to {_readable(ends)}",
-        f"its copy of control was last changed at {_readable(last)}",
+        f"the clock shows {_readable(now)}",
+        f"this node's certificate was valid from {_readable(begins)} to {_readable(ends)}",
+        f"its replica of the control group was last changed at {_readable(last)}",
     )
     if not EARLIEST <= now < LATEST or now < last - BEHIND or now < begins:
-        raise _wrong_clock("is behind what this node has seen, or no time at all", checked)
+        raise _wrong_clock("is not set, or is behind this node's last recorded time", checked)
     if now < ends:
         raise Conflict(
             "recover.still_valid",
             f"this node's certificate is valid until {_readable(ends)}: nothing to recover",
-            hint="start the daemon; it renews the certificate by itself",
+            hint="start the daemon; it renews the certificate automatically",
         )
     if now > max(last, ends) + SILENT_MAX and not clock_is_right:
-        raise _wrong_clock(f"is more than {SILENT_MAX.days} days past what this node has seen", checked)
+        raise _wrong_clock(f"is more than {SILENT_MAX.days} days after this node's last recorded time", checked)
     return checked
 
 
@@ -158,7 +164,7 @@ def _wrong_clock(what: str, checked: tuple[str, ...]) -> SafetyRefused:
     return SafetyRefused(
         "recover.clock",
         f"this machine's clock {what}: " + "; ".join(checked),
-        hint="set the clock, run NTP. If it is ahead only because the machine was off for so long: --clock-is-right",
+        hint="correct the clock and enable NTP; if the machine really was off for that long, pass --clock-is-right",
     )
 
 
@@ -166,7 +172,7 @@ def _authority(identity: Identity, topology: Topology, files: Files, paths: Path
     """Open the authority with the ring beside the identity, or the one that control has for this node."""
     cluster, row = topology.cluster, topology.node(identity.node_id)
     if cluster is None or row is None:
-        raise NotFound("recover.no_cluster", "the copy of control here knows no cluster yet")
+        raise NotFound("recover.no_cluster", "the local replica of the control group has no cluster state yet")
     boxes = ([files.read(paths.keyring)] if files.exists(paths.keyring) else []) + [row.sealed_keyring]
     trouble: DwError | None = None
     for box in boxes:
@@ -180,7 +186,7 @@ def _authority(identity: Identity, topology: Topology, files: Files, paths: Path
         except DwError as error:
             trouble = error
     reason = trouble.message if trouble is not None else ""
-    raise Corrupt("recover.no_authority", f"the authority's key cannot be opened here: {reason}", hint=NO_COPY)
+    raise Corrupt("recover.no_authority", f"cannot decrypt the CA key on this node: {reason}", hint=NO_COPY)
 
 
 def _sign(

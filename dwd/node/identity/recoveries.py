@@ -49,7 +49,7 @@ def recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
         found = json.loads(files.read(paths.recovered))
         return tuple(Recovery(**{name: one[name] for name in names}) for one in found)
     except (ValueError, KeyError, TypeError, DwError):
-        _log.error("the record of recoveries cannot be read", path=str(paths.recovered))
+        _log.error("cannot read the record of identity recoveries", path=str(paths.recovered))
         return ()
 
 

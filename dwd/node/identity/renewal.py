@@ -42,7 +42,7 @@ RECOVERED_SECONDS_MIN = 6 * 3_600.0
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",
-    "Certificates this node made for itself, by outcome",
+    "Certificate renewals of this node, by outcome",
     "{renewal}",
     labels=("outcome",),
     needed_by=Audience.ON_CALL,
@@ -117,7 +117,7 @@ class CertificateWorker:
         if bundle == present:
             return
         await self._own.trust((*wanted, *kept))
-        _log.info("authorities are trusted", authorities=sorted(identities.authority_lives(self._own.identity)))
+        _log.info("trusted CAs updated", authorities=sorted(identities.authority_lives(self._own.identity)))
 
     def _is_due(self, signer: bytes) -> bool:
         standing = self._own.standing()
@@ -134,8 +134,8 @@ class CertificateWorker:
         if status.off:
             raise Unavailable(
                 "node.clock_off",
-                "this node's clock is wrong, so it does not make itself a certificate",
-                hint="set this machine's clock; see `dwctl cluster status`",
+                "this node cannot renew its certificate because its clock is wrong",
+                hint="correct this machine's clock; see `dwctl cluster status`",
             )
         life = self._own.standing().life
         if self._since() is not None:
@@ -181,7 +181,7 @@ class CertificateWorker:
         alarm = alarm_of(life, now)
         if alarm > self._told:
             _log.error(
-                "this node's certificate is not renewed",
+                "cannot renew this node's certificate",
                 left=time_left(life.seconds_left(now)),
                 reason=self._own.failing,
             )

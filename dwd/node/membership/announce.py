@@ -23,7 +23,7 @@ from dwd.runtime.worker import Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 REASON_CHARACTERS_MAX = 200
-NOT_CONFIGURED = "not among the devices of its node's settings"
+NOT_CONFIGURED = "not listed in its node's settings"
 
 
 @frozen

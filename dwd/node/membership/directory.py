@@ -18,8 +18,8 @@ from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.membership.removal import refuse_removed
 
 NOT_LISTED = Access()
-ADMITTED_BY = "an admin admits operators with `dwctl operator add`; on a node's host `dwd operator-issue` does"
-NEWER = "use the directory that was written last for this operator, or have a new one made"
+ADMITTED_BY = "ask an admin to run `dwctl operator add`, or run `dwd operator-issue` on a node"
+NEWER = "use this operator's most recent directory, or get a new certificate"
 
 
 class Membership:
@@ -72,7 +72,7 @@ class Membership:
         """Return where to call a node. Raises NotFound node.unknown."""
         found = self._hints.address(node_id)
         if found is None:
-            raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+            raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
         return found
 
     def name_of(self, node_id: NodeId) -> str:
@@ -99,12 +99,14 @@ class Membership:
             return Role.ADMIN
         row = self._operators.get(peer.name)
         if row is None:
-            raise PermissionDenied("operator.unknown", f"{peer} is no operator of this cluster", hint=ADMITTED_BY)
+            raise PermissionDenied("operator.unknown", f"{peer} is not an operator of this cluster", hint=ADMITTED_BY)
         if row.standing is not Standing.ENABLED:
             raise PermissionDenied("operator.revoked", f"{peer} was revoked", hint=ADMITTED_BY)
         if row.key and row.key != peer.key:
             raise PermissionDenied(
-                "operator.other_key", f"{peer} goes by another key now, this certificate is of a former one", hint=NEWER
+                "operator.other_key",
+                f"the key of {peer} was replaced, and this certificate belongs to the old key",
+                hint=NEWER,
             )
         return row.role
 
@@ -136,7 +138,7 @@ class Membership:
             case _:
                 assert_never(peer.kind)
         if not allowed:
-            raise PermissionDenied("rpc.not_allowed", f"{peer} may not call {method}")
+            raise PermissionDenied("rpc.not_allowed", f"{peer} is not allowed to call {method}")
         if peer.kind is PeerKind.OPERATOR and not access.without_control:
             self._require_fresh()
 

@@ -82,7 +82,9 @@ class RemovalWorker:
 def refuse_removed(node: NodeId) -> PermissionDenied:
     """Return what a removed node is answered, whatever it asks."""
     return PermissionDenied(
-        REMOVED, f"node {hex_id(node)} was removed from the cluster", hint="it may come back as a new node: `dwd join`"
+        REMOVED,
+        f"node {hex_id(node)} was removed from the cluster",
+        hint="run `dwd join` to add the machine as a new node",
     )
 
 
@@ -117,7 +119,9 @@ def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
 def removed(node: NodeId, paths: Paths) -> SafetyRefused:
     return SafetyRefused(
         REMOVED,
-        f"this node ({hex_id(node)}) was removed from its cluster: nobody there speaks to it any more",
-        hint=f"its data was moved or rebuilt elsewhere. To bring the machine back as a new node: empty {paths.data}, "
-        f"{paths.identity} and its device directories, and `dwd join` with a new token",
+        f"this node ({hex_id(node)}) was removed from its cluster and can no longer connect to it",
+        hint=(
+            f"its data was moved or rebuilt elsewhere. To add the machine as a new node, empty {paths.data}, "
+            f"{paths.identity} and its device directories, then run `dwd join` with a new token"
+        ),
     )

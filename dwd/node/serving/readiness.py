@@ -48,7 +48,7 @@ class CatchUpCheck:
         if not self._behind:
             return ""
         named = ", ".join(map(str, sorted(self._behind)[:NAMED_MAX]))
-        return f"this node is catching up in {len(self._behind)} of its groups, among them {named}"
+        return f"this node is catching up in {len(self._behind)} of its groups, including {named}"
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
         """Returns once no group is behind. A node that is cut off cannot tell which groups have a leader."""
@@ -83,7 +83,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
         try:
             metadata.client.freshness.require()
             if metadata.client.view.topology().cluster is None:
-                return "the cluster is not known here yet"
+                return "this node has not loaded the cluster state yet"
         except DwError as error:
             return error.message
         return ""
@@ -120,14 +120,14 @@ def why_no_devices(topology: Topology | None, node: NodeId) -> str:
     """Returns a reason unless at least one device of the node can be read."""
     if topology is not None and any(row.node == node and row.state in _WORKING for row in topology.devices):
         return ""
-    return "no device of this node is known to work; see `dwctl device list`"
+    return "this node has no device that is known to work; see `dwctl device list`"
 
 
 def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
     """Returns a reason while a new node waits for its first layout. Until then `auto` chooses as if it were absent."""
     if any(one.node == node for one in layout.devices) or not any(one.node == node and one.placed for one in devices):
         return ""
-    return "the layout has not taken this node in yet; see `dwctl layout show`"
+    return "the layout does not include this node yet; see `dwctl layout show`"
 
 
 def why_draining(topology: Topology | None, node: NodeId) -> str:
@@ -135,4 +135,4 @@ def why_draining(topology: Topology | None, node: NodeId) -> str:
     row = None if topology is None else topology.node(node)
     if row is None or row.standing is NodeStanding.ACTIVE:
         return ""
-    return f"this node is {row.standing.name.lower()}; `dwctl node undrain {row.name}` takes it back"
+    return f"this node is {row.standing.name.lower()}; to undo, run `dwctl node undrain {row.name}`"

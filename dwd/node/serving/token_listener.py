@@ -45,7 +45,7 @@ class TokenAdmission:
     def check(self, peer: Peer, method: str) -> None:
         access = METHODS.get(method)
         if access is None:
-            raise PermissionDenied("rpc.not_allowed", f"{peer} may not call {method}")
+            raise PermissionDenied("rpc.not_allowed", f"{peer} is not allowed to call {method}")
         require_method(role_of_bearer(self._view, peer), method)
         if not access.without_control:
             self._freshness.require()

@@ -35,8 +35,8 @@ def restore_order(location: str, identity: Path | None, options: Mapping[str, st
     Raises InvalidArgument, NotFound, PermissionDenied, Corrupt.
     """
     if not location or identity is None:
-        hint = "dwd init --from-backup LOCATION --identity FILE"
-        raise InvalidArgument("restore.arguments", "a restore needs a repository and an identity for it", hint=hint)
+        hint = "run dwd init --from-backup LOCATION --identity FILE"
+        raise InvalidArgument("restore.arguments", "a restore needs a repository and its identity file", hint=hint)
     said = {"repo": ORIGIN, "accounts": "true", **options}
     arguments = {name: value for name, value in said.items() if value}
     secret = asyncio.run(_secret(location, read_identity(identity), parse_spec(arguments)))
@@ -58,8 +58,8 @@ def _remote() -> SavedRemote:
     keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
     authority = read_keys(Path(bundle)) if bundle and not place.endpoint.startswith("http://") else b""
     if len(authority) > AUTHORITY_BYTES_MAX:
-        hint = "let it hold only the server's authority; those of the system are trusted anyway"
-        raise InvalidArgument("remote.certificate", "the file in AWS_CA_BUNDLE is too long", hint=hint)
+        hint = "keep only the server's CA in the file; the system CAs are always trusted"
+        raise InvalidArgument("remote.certificate", "the file in AWS_CA_BUNDLE is too large", hint=hint)
     row = RemoteRow(
         name=REMOTE,
         endpoint=place.endpoint,

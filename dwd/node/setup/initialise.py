@@ -87,8 +87,8 @@ def initialise(
     if identities.exists(paths.identity):
         raise AlreadyExists(
             "node.already_initialised",
-            f"{paths.identity} already holds a node's identity",
-            hint="start it with `dwd run`; a second cluster needs other directories",
+            f"{paths.identity} already contains a node identity",
+            hint="start the node with `dwd run`, or use other directories for a second cluster",
         )
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
@@ -138,7 +138,7 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
         values |= {name: base64.b64decode(value) for name, value in document["bytes"].items()}
         return Bootstrap(**values)
     except (ValueError, KeyError, TypeError) as error:
-        raise Corrupt("node.bootstrap_damaged", f"{paths.bootstrap} cannot be read") from error
+        raise Corrupt("node.bootstrap_damaged", f"cannot read {paths.bootstrap}") from error
 
 
 def _write_first_run(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:

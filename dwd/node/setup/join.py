@@ -68,7 +68,9 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
     admitted = await ask_to_join(token, newcomer)
     known = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
     if admitted.cluster != token.cluster_id or not known:
-        raise Corrupt("join.other_cluster", "the answer came from another cluster than the token's")
+        raise Corrupt(
+            "join.other_cluster", "the response came from a different cluster than the one that issued the token"
+        )
     decrypt_keyring(pending.sealing, admitted.sealed_keyring)  # fails the join if it cannot be decrypted
     credential = Credential(
         cluster_id=admitted.cluster,
@@ -94,8 +96,8 @@ def _joined_before(paths: Paths, token_text: str, clock: Clock) -> Identity:
     if found.cluster_id != cluster:
         raise AlreadyExists(
             "node.already_initialised",
-            f"{paths.identity} holds the identity of a node of cluster {found.cluster_id}, the token is of {cluster}",
-            hint="start it: `dwd run`; or give the new node an identity_dir and a data_dir of its own",
+            f"{paths.identity} contains a node identity of cluster {found.cluster_id}, but the token is for {cluster}",
+            hint="start the existing node with `dwd run`, or use a separate identity_dir and data_dir for the new node",
         )
     require_not_removed(OsFiles(), paths, found)
     return found
@@ -114,7 +116,7 @@ def _pending(paths: Paths, rng: Rng) -> _Pending:
             )
         except (ValueError, KeyError, TypeError, DwError) as error:
             raise Corrupt(
-                "join.state_damaged", f"{paths.joining} cannot be read", hint="remove it and join with a new token"
+                "join.state_damaged", f"cannot read {paths.joining}", hint="delete the file and join with a new token"
             ) from error
     wanted, sealing = request_certificate(), new_key_pair()
     pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=wanted.request, key=wanted.key, sealing=sealing)

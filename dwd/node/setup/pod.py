@@ -64,7 +64,7 @@ class Preparation:
 
     async def _token(self, lobby: JoinSecret) -> str:
         name = self.settings.node.name
-        self.say(f"{name} waits for a join token in the Secret {lobby.name}")
+        self.say(f"{name} is waiting for a join token in the Secret {lobby.name}")
         await lobby.ask(name)  # a token of an earlier attempt may be used or too old
         with suppress(TimeoutError):
             async with asyncio.timeout(TOKEN_SECONDS):
@@ -77,8 +77,8 @@ class Preparation:
                     await asyncio.sleep(POLL_SECONDS)
         raise Unavailable(
             "kubernetes.no_token",
-            f"no node has given {name} a join token within {TOKEN_SECONDS:g} s",
-            hint="the cluster needs a quorum; if all its volumes are gone, uninstall the chart and install it anew",
+            f"no node issued a join token for {name} within {TOKEN_SECONDS:g} s",
+            hint="the cluster needs a quorum; if all its volumes are lost, uninstall the chart and install it again",
         )
 
     async def _sign_in(self, lobby: JoinSecret, cluster: str) -> None:
@@ -128,4 +128,4 @@ def _make_private(*folders: Path) -> None:
                 if portable.is_file(file) and file.stat().st_mode & 0o077:
                     file.chmod(PRIVATE)
     except OSError as error:
-        raise translated(error, "making the keys private") from error
+        raise translated(error, "restricting the permissions of the keys") from error

@@ -48,16 +48,16 @@ def prepare(
         if not portable.exists(config):
             _write_config(folder, listen, environment, clock)
     except OSError as error:
-        raise translated(error, f"making a store in {folder}") from error
+        raise translated(error, f"creating a store in {folder}") from error
     settings = load(config, environment)
     for key, address in listen.items():
         if address != str(getattr(settings.listen, key)):
-            hint = f"leave out --{key}, or change listen.{key} in {config}"
-            raise Conflict("quickstart.other_address", f"the store in {folder} has another address", hint=hint)
+            hint = f"omit --{key}, or change listen.{key} in {config}"
+            raise Conflict("quickstart.other_address", f"the store in {folder} uses a different address", hint=hint)
     if not identity.exists(settings.node.identity_dir):
         if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
-            hint = "put the identity back, or make another store with --dir"
-            raise Conflict("quickstart.moved", f"{folder} held a store, and its identity is gone", hint=hint)
+            hint = "restore the identity, or create another store with --dir"
+            raise Conflict("quickstart.moved", f"the identity of the store in {folder} is missing", hint=hint)
         initialise(settings, cluster_name="quickstart", operator_dir=folder / OPERATOR, clock=clock, rng=rng)
     _write_env(folder, settings)
     return settings
@@ -66,15 +66,15 @@ def prepare(
 def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
     """Writes the settings only once a daemon could start with them."""
     if portable.is_dir(folder) and any(path.name != f".{CONFIG}.new" for path in folder.iterdir()):
-        hint = "name a new or an empty directory with --dir"
-        raise InvalidArgument("quickstart.not_empty", f"{folder} holds other files", hint=hint)
+        hint = "pass a new or empty directory with --dir"
+        raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
     text = _config_text(folder, listen)
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
         draft.write(text)
         draft.flush()
         faults = check(load(Path(draft.name), environment), clock=clock)
     if faults:
-        raise refuse("a new store (--s3, --admin and --grpc choose other addresses)", faults)
+        raise refuse("a new store (use --s3, --admin and --grpc for other addresses)", faults)
     write_private(folder / CONFIG, text.encode())
 
 

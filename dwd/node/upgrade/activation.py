@@ -34,7 +34,7 @@ class _NoDirectory:
     """This command calls one address, and looks no node up."""
 
     def address(self, node_id: NodeId) -> str:
-        raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+        raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
 
 
 async def activate(
@@ -65,13 +65,13 @@ async def activate(
     client = SupervisorClient(channels, identity.node_id, str(settings.listen.grpc))
     if not force and (active := (await client.look()).active) != release:
         if skips_a_series(release, active):
-            message = f"{release} cannot run beside {active}, which the other nodes may run"
-            raise SafetyRefused("release.skipped", message, hint="stop every node before you activate this")
+            message = f"{release} is not compatible with {active}, which the other nodes may be running"
+            raise SafetyRefused("release.skipped", message, hint="stop all nodes before you activate this release")
         fitness = await _require_fit(client.examine, release, report)
         if active.series != release.series:
             _require_neighbours(fitness.series, paths)
     await client.switch(release)
-    report(f"waiting until {release} serves")
+    report(f"waiting for {release} to become ready")
     await _wait_ready(client, release, clock)
     return True
 
@@ -79,10 +79,12 @@ async def activate(
 async def _require_fit(
     examine: Callable[[Release], Awaitable[Fitness]], release: Release, report: Callable[[str], None]
 ) -> Fitness:
-    report(f"asking {release} whether it can run here")
+    report(f"checking whether {release} can run on this node")
     if (fitness := await examine(release)).faults:
         listed = "".join(f"\n  {fault}" for fault in fitness.faults)
-        raise SafetyRefused("slot.unfit", f"{release} cannot run here:{listed}", hint="mend that, or give --force")
+        raise SafetyRefused(
+            "slot.unfit", f"{release} cannot run on this node:{listed}", hint="fix these problems, or pass --force"
+        )
     return fitness
 
 
@@ -93,8 +95,8 @@ def _require_neighbours(series: Series, paths: Paths) -> None:
     if finalized not in {series.name, series.follows}:
         raise SafetyRefused(
             "release.skipped",
-            f"the cluster is finalised at dwd {finalized}, so {series.follows} would be skipped while it runs",
-            hint=f"upgrade to {series.follows} first and finalise it, or stop every node before you activate this",
+            f"the cluster is finalized at dwd {finalized}, and a running cluster cannot skip {series.follows}",
+            hint=f"upgrade to {series.follows} and finalize first, or stop all nodes before you activate this release",
         )
 
 
@@ -103,8 +105,8 @@ async def _wait_ready(client: SupervisorClient, release: Release, clock: Clock) 
     deadline = clock.monotonic() + WAIT_SECONDS
     while (found := await client.look()).active == release and not found.ready:
         if clock.monotonic() > deadline:
-            raise Unavailable("slot.not_ready", f"{release} is active, but it does not serve yet", hint=hint)
+            raise Unavailable("slot.not_ready", f"{release} is active, but not ready yet", hint=hint)
         await asyncio.sleep(POLL_SECONDS)
     if found.active != release:
-        why = found.went_back or "somebody else ordered that"
-        raise Unavailable("slot.went_back", f"the node runs {found.active}: {why}", hint=hint)
+        why = found.went_back or "another switch was requested"
+        raise Unavailable("slot.went_back", f"the node is running {found.active}: {why}", hint=hint)

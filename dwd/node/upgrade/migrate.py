@@ -37,8 +37,10 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     settings, former = load_with_former_names(config, env)
     files, paths = OsFiles(), paths_of(settings)
     if not files.exists(paths.owner):
-        message = f"{paths.data} holds no data, so the cluster's active version is not known here"
-        raise NotFound("migration.no_data", message, hint="`dwd check-config` names what to change in the settings")
+        message = f"{paths.data} contains no data, so the cluster's active version is unknown"
+        raise NotFound(
+            "migration.no_data", message, hint="run `dwd check-config` to see what to change in the settings"
+        )
     marker = read_marker(files, paths.owner)
     require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
     migrator = migrator_of(settings, files, SystemClock(), by=caller(env))
@@ -58,7 +60,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
             runs += _migrate_stores(settings, migrator, marker)
         except Conflict:
             if any(migrator.catalogue.of(store.scope) for store in stores_of(settings)):
-                notes.append("the daemon runs, so its stores were left alone: it migrates them when it restarts")
+                notes.append("the daemon is running, so its stores were skipped; it migrates them when it restarts")
     return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.history.rows())
 
 

@@ -36,12 +36,12 @@ class Listing:
 
     def text(self) -> str:
         lines = [f"{slot.release!s:<10} {self._role(slot):<22} {_origin(slot)}" for slot in self._slots]
-        lines = lines or [f"{self.release_dir.root} holds no slot"]
-        lines.append(f"the daemon runs as process {self.pid}" if self.pid else "no daemon runs")
+        lines = lines or [f"no slots in {self.release_dir.root}"]
+        lines.append(f"the daemon is running as process {self.pid}" if self.pid else "the daemon is not running")
         if self.activation is not None and self.activation.crashes:
-            lines.append(f"it ended unasked {counted(self.activation.crashes, 'time')} since the last switch")
+            lines.append(f"it exited unexpectedly {counted(self.activation.crashes, 'time')} since the last switch")
         if self.activation is not None and self.activation.went_back:
-            lines.append(f"the node went back by itself: {self.activation.went_back}")
+            lines.append(f"the node rolled back automatically: {self.activation.went_back}")
         return "\n".join(lines)
 
     @property
@@ -51,7 +51,7 @@ class Listing:
     def _role(self, slot: Slot) -> str:
         if self.activation is not None and self.activation.release == str(slot.release):
             return "active, on probation" if self.activation.standing is ActivationStatus.PROBATION else "active"
-        return "the way back" if slot.release == rollback_target(self.activation) else "installed"
+        return "rollback target" if slot.release == rollback_target(self.activation) else "installed"
 
 
 def listing_of(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
@@ -63,5 +63,7 @@ def listing_of(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
 
 def _origin(slot: Slot) -> str:
     if (origin := slot.origin()) is None:
-        return f"adopted from {slot.path.readlink()}" if slot.path.is_symlink() else "put here by a package or by hand"
+        return (
+            f"adopted from {slot.path.readlink()}" if slot.path.is_symlink() else "installed by a package or manually"
+        )
     return f"signed by {origin.signer}" + (f", with the libraries of {origin.libraries}" if origin.libraries else "")

@@ -97,7 +97,7 @@ async def _until_signalled(notifier: Notifier) -> None:
     asked = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, asked.set)
-    notifier.ready("the supervisor takes orders")
+    notifier.ready("the supervisor is ready")
     await asked.wait()
     notifier.stopping()
 
@@ -123,7 +123,7 @@ def _first_activation(
     if initial is None and len(installed) != 1:
         raise InvalidArgument(
             "slot.none_active",
-            f"no slot is active, and {release_dir.root} holds {', '.join(map(str, installed)) or 'none'}",
+            f"no slot is active; installed in {release_dir.root}: {', '.join(map(str, installed)) or 'none'}",
             hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
         )
     activation = ordered(None, str(release_dir.slot(initial or installed[0]).release), clock.unix_ms())
@@ -141,6 +141,6 @@ def _grpc_address(settings: Settings) -> str:
         raise InvalidArgument(
             "slot.no_port",
             f"the supervisor listens {SUPERVISOR_PORT_OFFSET} ports above listen.grpc, which is {settings.listen.grpc}",
-            hint="give listen.grpc a fixed port, like 7400",
+            hint="set a fixed port in listen.grpc, like 7400",
         )
     return str(settings.listen.grpc)

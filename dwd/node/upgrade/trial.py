@@ -85,7 +85,7 @@ class Trial:
                 Epochs(files, paths.recovery, self._clock).require_unfenced()
                 version = data_marker.read_marker(files, paths.owner).version
             else:
-                self._verdict.notes.append(f"{paths.data} holds no data yet")
+                self._verdict.notes.append(f"{paths.data} contains no data yet")
         if version is not None:
             # Each part gets the whole budget for copies, and gives it back.
             with imaging(paths.images) as images:
@@ -138,7 +138,7 @@ class Trial:
             if generations.live() == live:
                 Generations(folder, self._files).point_to(image)
                 return True
-        self._verdict.notes.append(f"group {group} was replaced meanwhile")
+        self._verdict.notes.append(f"group {group} was replaced during the test")
         return False
 
     def _recover_log(self, images: Images) -> Mapping[GroupId, RecoveredLog]:
@@ -167,7 +167,7 @@ class Trial:
 
     def _try_device(self, images: Images, number: int, path: Path, cluster: ClusterId) -> None:
         if not self._files.exists(path / MARKER):
-            self._verdict.notes.append(f"{path} holds no device")
+            self._verdict.notes.append(f"{path} contains no device")
             return
         journal = read_marker(self._files, path, cluster).journal
         if self._files.exists(path / INDEX):
@@ -177,7 +177,7 @@ class Trial:
                     for segment in sorted(index.uses())[-VOLUMES_MAX:]:
                         self._read_volume(path / "volumes" / volume_name(segment), segment, journal, index)
             except IndexDamaged as error:
-                self._verdict.notes.append(f"the index of {path} would be made anew at the start: {error.message}")
+                self._verdict.notes.append(f"the index of {path} would be rebuilt at startup: {error.message}")
         self._verdict.tried["devices"] += 1
 
     def _read_volume(self, path: Path, segment: int, journal: bytes, index: FragmentIndex) -> None:
@@ -198,7 +198,7 @@ class Trial:
             raise
         except DwError as error:
             if error.code == TOO_LARGE:
-                self._verdict.notes.append(f"{what} was not tried in full: {error.message}")
+                self._verdict.notes.append(f"{what} was not fully tested: {error.message}")
             else:
                 message = f"{what}: {error.message}" if what else error.message
                 self._verdict.faults.append(Fault(path=setting, message=message, hint=error.hint))

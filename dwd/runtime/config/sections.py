@@ -30,75 +30,90 @@ def _addresses(value: object) -> object:
 
 
 class Node(Section):
-    """Who this node is and where it keeps its data."""
+    """Name, location and directories of this node."""
 
     name: Name = Field(
         default_factory=_host_name,
-        description="What people call this node, unique in the cluster. Default: this machine's host name.",
+        description="Node name, unique in the cluster. Default: this machine's host name.",
     )
     data_dir: Path = Field(
-        default=Path("/var/lib/dwd/data"), description="Raft log, metadata databases and, by default, the one device."
+        default=Path("/var/lib/dwd/data"),
+        description="Directory for the Raft log, the metadata databases and, by default, the only device.",
     )
     identity_dir: Path = Field(
         default=Path("/var/lib/dwd/identity"),
-        description="Certificate and keys of this node. Outside data_dir, so that a node whose data was wiped or whose "
-        "disk was replaced is still the same node.",
+        description=(
+            "Directory for the certificate and keys of this node. Keep it outside data_dir, so that the node "
+            "keeps its identity when its data is wiped or its disk is replaced."
+        ),
     )
     region: Name = Field(
         default="local",
-        description="Region: a whole cluster with its own consensus. All nodes of a cluster say the same.",
+        description="Region name. A region is a whole cluster with its own consensus. Use one value on all its nodes.",
     )
     zone: Name = Field(
         default="default",
-        description="Failure domain that data is spread over first: a room, a power feed, an availability zone.",
+        description="Top-level failure domain for data placement, such as a room, power feed or availability zone.",
     )
-    rack: Label = Field(default="", description="Failure domain inside the zone; empty: the node itself.")
+    rack: Label = Field(
+        default="", description="Failure domain inside the zone. If empty, the node is its own failure domain."
+    )
 
 
 class Listen(Section):
-    """Addresses as host:port; IPv6 in brackets. Port 0 takes a free one (development only)."""
+    """Listen addresses as host:port, with IPv6 in brackets. Port 0 picks a free port (development only)."""
 
     grpc: Address = Field(
         default=Address(host="127.0.0.1", port=7400),
-        description="Other nodes and dwctl; always mutual TLS with the cluster's own certificates.",
+        description="Address for other nodes and dwctl. Always uses mutual TLS with the cluster's own certificates.",
     )
     s3: Address = Field(default=Address(host="127.0.0.1", port=7480), description="S3 clients.")
     admin: Address = Field(
         default=Address(host="127.0.0.1", port=7490),
-        description="The REST API (/api/v1), /metrics, and the probes below /health.",
+        description="Address for the REST API (/api/v1), /metrics, and the probes under /health.",
     )
     advertise: Address | None = Field(
         default=None,
-        description="The gRPC address that other nodes are told to call. Default: listen.grpc; "
-        "needed when that is a wildcard such as 0.0.0.0.",
+        description=(
+            "The gRPC address that other nodes connect to. Default: listen.grpc. Required if that is a wildcard "
+            "address such as 0.0.0.0."
+        ),
     )
     regions: Address | None = Field(
         default=None,
-        description="Nodes of other regions, usually on port 7410; always mutual TLS. Default: nothing listens. A few "
-        "nodes of each region are enough.",
+        description=(
+            "Address for nodes of other regions, usually on port 7410. Always uses mutual TLS. Default: disabled. "
+            "Enabling it on a few nodes per region is enough."
+        ),
     )
     tokens: Address | None = Field(
         default=None,
-        description="dwctl and other gRPC clients that show a token instead of a certificate, usually on port 7401; "
-        "always TLS. Default: nothing listens.",
+        description=(
+            "Address for dwctl and other gRPC clients that use a token instead of a certificate, usually on port "
+            "7401. Always uses TLS. Default: disabled."
+        ),
     )
 
 
 class Cluster(Section):
-    """How this node finds the others when none of them is where it was last."""
+    """How this node finds the other nodes after all their addresses have changed."""
 
     seeds: Annotated[tuple[Address, ...], BeforeValidator(_addresses)] = Field(
         default=(),
         max_length=64,
-        description="gRPC addresses where some node of the cluster can be found: a few fixed ones, or host names that "
-        "are kept up to date. They are asked while no leader is heard of, and names are resolved each time. Needed "
-        "only where all nodes may change their addresses at once. In the environment: separated by commas.",
+        description=(
+            "gRPC addresses of some nodes of the cluster: fixed addresses, or host names that are kept up to "
+            "date. The node contacts them while it has no leader, and resolves the names each time. Needed only "
+            "if all nodes can change their addresses at once. Comma-separated in an environment variable."
+        ),
     )
     region_proxies: Annotated[tuple[RegionProxy, ...], BeforeValidator(_addresses)] = Field(
         default=(),
         max_length=512,
-        description="Where this node dials other regions instead of at their endpoints, each as REGION=HOST:PORT. For "
-        "tunnels and TCP proxies; a region may be named several times.",
+        description=(
+            "Addresses to use instead of the endpoints of other regions, each as REGION=HOST:PORT. Use this for "
+            "tunnels and TCP proxies. A region can be listed more than once."
+        ),
     )
 
     @property
@@ -111,136 +126,171 @@ class Cluster(Section):
 
 
 class Tls(Section):
-    """Certificates of the listeners for clients (PEM files, re-read when they change); without one there is no TLS.
+    """Certificates of the client listeners (PEM files, reloaded when they change). No certificate means no TLS.
 
-    gRPC is not concerned: its certificates come from the cluster's own authority.
+    This does not apply to gRPC, which uses certificates from the cluster's own CA.
     """
 
     s3_certificate: Path | None = Field(default=None, description="Certificate chain for the S3 listener.")
-    s3_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    s3_key: Path | None = Field(
+        default=None, description="Private key for s3_certificate. Make it readable only by dwd."
+    )
     s3_plain_too: bool = Field(
         default=False,
-        description="The S3 listener takes plain HTTP as well, on the same port: for the time in which clients move to "
-        "TLS. Buckets under a framework of compliance refuse it all the same.",
+        description=(
+            "Also accept plain HTTP on the S3 port, while clients migrate to TLS. Buckets under a compliance "
+            "framework still reject plain HTTP."
+        ),
     )
     admin_certificate: Path | None = Field(default=None, description="Certificate chain for the admin listener.")
-    admin_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    admin_key: Path | None = Field(
+        default=None, description="Private key for admin_certificate. Make it readable only by dwd."
+    )
     postgres_certificate: Path | None = Field(default=None, description="Certificate chain for [postgres] listen.")
-    postgres_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    postgres_key: Path | None = Field(
+        default=None, description="Private key for postgres_certificate. Make it readable only by dwd."
+    )
 
 
 class Crypto(Section):
-    """The cryptography of this process; `dwctl compliance crypto` shows how it stands."""
+    """Cryptography of this process. `dwctl compliance crypto` shows the current status."""
 
     fips: bool = Field(
         default=False,
-        description="Refuse to start unless OpenSSL's FIPS provider serves Python's OpenSSL and passes its self-test. "
-        "The environment variable OPENSSL_CONF brings the provider in.",
+        description=(
+            "Refuse to start unless Python's OpenSSL uses the FIPS provider and the provider passes its "
+            "self-test. Load the provider with the environment variable OPENSSL_CONF."
+        ),
     )
 
 
 class Identity(Section):
-    """The certificates by which nodes know each other; every node renews its own."""
+    """Certificates that nodes use to authenticate each other. Each node renews its own."""
 
     certificate_minutes: int = Field(
         default=90 * 24 * 60,
         ge=1,
         le=3 * 366 * 24 * 60,
-        description="How long a certificate of this node lasts, in minutes: 129600 are 90 days. It is renewed by "
-        "itself when a third of that is left.",
+        description=(
+            "Lifetime of this node's certificate, in minutes (129600 is 90 days). The node renews it "
+            "automatically when a third of the lifetime is left."
+        ),
     )
     operator_certificate_minutes: int = Field(
         default=30 * 24 * 60,
         ge=1,
         le=3 * 366 * 24 * 60,
-        description="How long a certificate lasts that this node makes for an operator, in minutes: 43200 are 30 days. "
-        "dwctl renews it by itself when a third of that is left.",
+        description=(
+            "Lifetime of the operator certificates that this node issues, in minutes (43200 is 30 days). dwctl "
+            "renews them automatically when a third of the lifetime is left."
+        ),
     )
 
 
 class Device(Section):
-    """One directory on one disk, repeated for each disk. Without any: one device at data_dir/devices/d0."""
+    """A directory on one disk. Repeat this section for each disk. Default: one device at data_dir/devices/d0."""
 
-    path: Path = Field(description="Directory, the whole disk's best.")
+    path: Path = Field(description="Data directory. Use a dedicated disk.")
     weight: float = Field(
         default=1.0, ge=0, le=1_000_000, description="Share of the data relative to other devices; 0 drains it."
     )
-    zone: Label = Field(default="", description="Failure domain, where it is not the node's (a disk shelf elsewhere).")
-    rack: Label = Field(default="", description="Failure domain inside the zone, where not the node's.")
+    zone: Label = Field(
+        default="", description="Zone of the device, if it differs from the node's (such as a remote disk shelf)."
+    )
+    rack: Label = Field(default="", description="Rack of the device, if it differs from the node's.")
 
 
 class Raft(Section):
-    """Consensus. The defaults suit one site; raise the times where round trips take tens of milliseconds."""
+    """Raft consensus. The defaults suit a single site. Raise the times if round trips take tens of milliseconds."""
 
-    tick_ms: int = Field(default=100, ge=20, le=1_000, description="The unit of Raft's timing, in milliseconds.")
+    tick_ms: int = Field(default=100, ge=20, le=1_000, description="Length of a Raft tick, in milliseconds.")
     election_ticks: int = Field(
         default=10,
         ge=5,
         le=100,
-        description="Silence of the leader, in ticks, before a follower stands (up to twice that).",
+        description="Ticks without contact from the leader before a follower starts an election (up to twice this).",
     )
-    heartbeat_ticks: int = Field(default=2, ge=1, le=50, description="Ticks between a leader's heartbeats.")
+    heartbeat_ticks: int = Field(default=2, ge=1, le=50, description="Ticks between leader heartbeats.")
     lease_reads: bool = Field(
         default=False,
-        description="Leaders answer reads without asking a majority while their lease lasts. Saves a round of messages"
-        " and trusts clocks: if one runs 10 % faster than the leader's, or the leader's virtual machine is paused, a"
-        " read may be stale. A dead leader is then replaced only after its timeout. Set it alike on all nodes.",
+        description=(
+            "Let leaders serve reads without contacting a majority while their lease is valid. This saves a round "
+            "trip, but relies on clocks: a read may be stale if a clock runs 10 % faster than the leader's, or if "
+            "the leader's virtual machine is paused. A failed leader is then replaced only after its timeout. Set "
+            "the same value on all nodes."
+        ),
     )
     thrifty: bool = Field(
         default=True,
-        description="A busy leader speaks at once only to the quickest majority, and to the other voters once a tick."
-        " That saves messages and syncs. When one of the quickest stalls, requests wait for up to a tick.",
+        description=(
+            "Let a busy leader replicate immediately only to the fastest majority, and to the other voters once "
+            "per tick. This saves messages and syncs. If one of the fastest voters stalls, requests wait for up "
+            "to one tick."
+        ),
     )
     relay_above: int = Field(
         default=50,
         ge=2,
         le=1_000,
-        description="With more nodes than this, most copies of control are fed by other copies and not by the leader."
-        " The value on the leader of control counts.",
+        description=(
+            "Above this number of nodes, most replicas of the control group get entries from relays instead of "
+            "the leader. The value on the control group's leader applies."
+        ),
     )
     relay_fan_out: int = Field(
-        default=16, ge=2, le=64, description="How many copies of control the leader and each relay feed then."
+        default=16,
+        ge=2,
+        le=64,
+        description="Number of control group replicas that the leader and each relay then send entries to.",
     )
     hibernate_seconds: float = Field(
         default=15.0,
         ge=0.0,
         le=86_400.0,
-        description="A shard that nobody used for so long rests: no heartbeats, its database closed, until somebody "
-        "wants something of it. 0: none ever rests.",
+        description=(
+            "Idle time after which a shard hibernates: it stops heartbeats and closes its database until the next "
+            "request. 0 disables hibernation."
+        ),
     )
     hand_over_seconds: float = Field(
         default=2.0,
         ge=0.0,
         le=30.0,
-        description="How long a node that stops may take to hand what it leads to others, so that nobody waits for an "
-        "election; 0: it does not.",
+        description=(
+            "Time that a stopping node may take to transfer its leaderships, so that clients need not wait for an "
+            "election. 0 disables the transfer."
+        ),
     )
     slow_sync_ms: int = Field(
         default=500,
         ge=0,
         le=60_000,
-        description="A leader whose log writes take longer than this until they are durable (99th percentile), or five "
-        "times longer than its peers', hands over to a faster node. 0: never for its disk.",
+        description=(
+            "A leader transfers leadership to a faster node if its log syncs take longer than this (99th "
+            "percentile), or five times as long as those of its peers. 0 disables this check."
+        ),
     )
     open_databases: int = Field(
         default=64,
         ge=4,
         le=10_000,
-        description="Metadata databases open at a time; past it the least recently used closes.",
+        description="Maximum number of open metadata databases. The least recently used is closed first.",
     )
     snapshot_entries: int = Field(
-        default=10_000, ge=100, le=10_000_000, description="Entries applied before the log is compacted."
+        default=10_000, ge=100, le=10_000_000, description="Number of applied entries after which the log is compacted."
     )
     trailing_entries: int = Field(
-        default=5_000, ge=0, le=10_000_000, description="Entries kept after compaction for followers that lag."
+        default=5_000, ge=0, le=10_000_000, description="Number of entries kept after compaction for lagging followers."
     )
     snapshot_bytes_per_second: Size = Field(
         default=64 * MIB,
         ge=1 * MIB,
-        description="What a node sends of snapshots a second, to all followers that need one together.",
+        description="Bandwidth limit for sending snapshots, shared by all followers.",
     )
     log_bytes_max: Size = Field(
-        default=1 * GIB, ge=256 * MIB, description="Budget of the log on disk; groups that pin old parts are compacted."
+        default=1 * GIB,
+        ge=256 * MIB,
+        description="Size limit of the log on disk. Groups that pin old segments are compacted.",
     )
 
 
@@ -248,70 +298,86 @@ class Blocks(Section):
     """Object data on the devices."""
 
     reserve_percent: float = Field(
-        default=5.0, ge=0.0, le=50.0, description="Share of each disk kept free: past it writes go elsewhere."
+        default=5.0,
+        ge=0.0,
+        le=50.0,
+        description="Percentage of each disk to keep free. Once only this is left, writes go to other devices.",
     )
     dead_after_seconds: float = Field(
-        default=600.0, ge=1.0, le=604_800.0, description="A device out of reach this long is dead: its data is rebuilt."
+        default=600.0,
+        ge=1.0,
+        le=604_800.0,
+        description="Time after which an unreachable device is considered dead and its data is rebuilt.",
     )
     layout_settle_seconds: float = Field(
         default=5.0,
         ge=0.0,
         le=3_600.0,
-        description="Devices that come or go within this time of each other make one layout, and move data once.",
+        description=(
+            "Device changes within this time of each other are combined into one layout, so that data moves only once."
+        ),
     )
     layout_retire_seconds: float = Field(
         default=60.0,
         ge=1.0,
         le=86_400.0,
-        description="How long a layout stays after the next one, for writes under way; it goes with its last block.",
+        description="Minimum time to keep an old layout for writes in progress. It is retired once no block uses it.",
     )
     small_block_bytes: Size = Field(
         default=limits.SMALL_BLOCK_BYTES,
         ge=0,
         le=limits.BLOCK_BYTES,
-        description="Blocks below this are stored as copies even under a Reed-Solomon profile: one message to read.",
+        description="Blocks below this size are replicated even with a Reed-Solomon profile, for one-message reads.",
     )
     read_balance: Strategy = Field(
         default=Strategy.ADAPTIVE,
-        description="Which of several replicas or fragments elsewhere is read: round-robin, least-connections, "
-        "weighted-random (by the devices' weights), latency-based, or adaptive (fast and free). Those on this node go "
-        "first, those on devices that answer slowly last, whatever it is.",
+        description=(
+            "How to choose among remote replicas or fragments for a read: round-robin, least-connections, "
+            "weighted-random (by device weight), latency-based, or adaptive (fast and idle). Local devices always "
+            "come first, and slow devices last."
+        ),
     )
     volume_bytes: Size = Field(
         default=1 * GIB,
         ge=64 * MIB,
         le=64 * GIB,
-        description="Size of a volume file, into which fragments are appended.",
+        description="Size of each volume file that fragments are appended to.",
     )
 
 
 class Repair(Section):
-    """Making data fully redundant again after a loss."""
+    """Restoring full redundancy after a failure."""
 
     bytes_per_second: Size = Field(
         default=2_048 * MIB,
         ge=64 * KIB,
-        description="Most that repair reads and writes on each device a second while clients are idle; beside them it "
-        "goes slower by itself.",
+        description=(
+            "Maximum repair throughput (reads and writes) per device while clients are idle. Repair slows down "
+            "automatically under client load."
+        ),
     )
     concurrent_blocks: int = Field(
         default=8,
         ge=1,
         le=64,
-        description="Blocks of full size that this node rebuilds at once; of small ones up to 16 times as many.",
+        description="Number of full-size blocks that this node rebuilds at once; up to 16 times as many small ones.",
     )
 
 
 class Gc(Section):
-    """Reclaiming what deleted objects and broken-off uploads leave behind."""
+    """Garbage collection of the blocks of deleted objects and aborted uploads."""
 
-    deletes_per_second: int = Field(default=2_000, ge=1, le=1_000_000, description="Blocks deleted a second at most.")
+    deletes_per_second: int = Field(
+        default=2_000, ge=1, le=1_000_000, description="Maximum number of blocks deleted per second."
+    )
     orphan_grace_seconds: int = Field(
         default=limits.ORPHAN_GRACE_SECONDS,
         ge=limits.ORPHAN_GRACE_SECONDS,
         le=30 * 86_400,
-        description="A block without an owner is deleted only after nobody claimed it twice, this long apart. Less "
-        "than a day could take the blocks of an upload that is still under way.",
+        description=(
+            "An orphaned block is deleted only after two checks, this far apart, find no owner. Less than a day "
+            "could delete the blocks of an upload that is still in progress."
+        ),
     )
 
 
@@ -329,65 +395,81 @@ class LogFormat(Enum):
 
 
 class Telemetry(Section):
-    """Logs go to standard error; metrics are at /metrics of the admin listener."""
+    """Logs, metrics and traces. Logs go to standard error. Metrics are at /metrics on the admin listener."""
 
     log_level: LogLevel = Field(default=LogLevel.INFO, description="debug, info, warning or error.")
     log_format: LogFormat = Field(
-        default=LogFormat.AUTO, description="json, console, or auto: console on a terminal, else json."
+        default=LogFormat.AUTO, description="json, console, or auto (console on a terminal, otherwise json)."
     )
     otlp_endpoint: str = Field(
         default="",
         pattern=r"^(https?://\S+)?$",
-        description="OpenTelemetry collector (gRPC), like http://localhost:4317, that traces are sent to; empty: none.",
+        description="OpenTelemetry collector (gRPC) to send traces to, like http://localhost:4317. Empty disables it.",
         json_schema_extra={"secret": True},
     )
     trace_slow_seconds: float = Field(
         default=0.5,
         ge=0,
         le=3_600,
-        description="Keep the traces of requests that take this long, and 0.1 s more a MiB.",
+        description="Keep the traces of requests that take at least this long, plus 0.1 s per MiB.",
     )
     trace_share: float = Field(
-        default=0.001, ge=0, le=1, description="The share of traces to keep of requests that neither fail nor are slow."
+        default=0.001,
+        ge=0,
+        le=1,
+        description="Fraction of traces to keep for requests that are neither failed nor slow.",
     )
     otlp_metrics_seconds: int = Field(
-        default=0, ge=0, le=3_600, description="Send the metrics to that collector too, this often; 0: never."
+        default=0, ge=0, le=3_600, description="Interval for also sending metrics to the collector. 0 disables it."
     )
 
 
 class Limits(Section):
-    """Bounds on what peers and clients may ask of this node at once; over them something is refused and may be tried
-    again. Connections are fewer where the process may not have descriptors for so many (`dwd check-config` says).
+    """Concurrency limits for peers and clients. Requests over a limit are rejected and can be retried. Connection
+    limits are lowered if the process has too few file descriptors; see `dwd check-config`.
     """
 
-    calls_max: int = Field(default=2_000, ge=100, le=100_000, description="gRPC calls in progress.")
-    calls_per_peer_max: int = Field(default=1_000, ge=50, le=100_000, description="Of these, calls of one peer.")
+    calls_max: int = Field(default=2_000, ge=100, le=100_000, description="Maximum number of gRPC calls in progress.")
+    calls_per_peer_max: int = Field(
+        default=1_000, ge=50, le=100_000, description="Maximum number of gRPC calls in progress per peer."
+    )
     s3_connections_max: int = Field(
         default=4_096,
         ge=16,
         le=100_000,
-        description="Connections of S3 clients. At the limit a new one takes the place of one that waits: first those "
-        "that never finished a request's head, of whoever has most connections.",
+        description=(
+            "Maximum number of S3 client connections. At the limit, a new connection replaces a waiting one. "
+            "Connections that never sent complete request headers are closed first, starting with the client that "
+            "has the most connections."
+        ),
     )
     connections_per_address_max: int = Field(
         default=1_024,
         ge=8,
         le=100_000,
-        description="Of these, connections of one address (IPv6: one /64). Raise it where all clients come through one "
-        "proxy.",
+        description=(
+            "Maximum number of S3 connections per address (IPv6: per /64). Raise it if all clients connect "
+            "through one proxy."
+        ),
     )
     admin_connections_max: int = Field(
-        default=128, ge=8, le=10_000, description="Connections to the admin listener; half of them from one address."
+        default=128,
+        ge=8,
+        le=10_000,
+        description="Maximum number of connections to the admin listener. One address can use half of them.",
     )
     grpc_connections_max: int = Field(
-        default=2_048, ge=16, le=100_000, description="Connections of other nodes and of dwctl."
+        default=2_048, ge=16, le=100_000, description="Maximum number of connections from other nodes and dwctl."
     )
     head_seconds: float = Field(
-        default=15.0, ge=1.0, le=600.0, description="How long a client may take for the head of a request."
+        default=15.0, ge=1.0, le=600.0, description="Time that a client may take to send the request headers."
     )
     head_bytes_total: Size = Field(
         default=16 * MIB,
         ge=1 * MIB,
         le=1 * GIB,
-        description="What the unfinished heads of all S3 connections may take together; past it the oldest is cut.",
+        description=(
+            "Total memory for incomplete request headers of all S3 connections. Above it, the oldest connection "
+            "is closed."
+        ),
     )

@@ -66,9 +66,9 @@ class Address:
         if host.startswith("[") and host.endswith("]"):
             host = str(ipaddress.IPv6Address(host[1:-1]))
         elif ":" in host:
-            raise ValueError('an IPv6 address stands in brackets: "[::1]:7400"')
+            raise ValueError('an IPv6 address must be in brackets: "[::1]:7400"')
         elif _HOST.fullmatch(host) is None:
-            raise ValueError("the host is neither a name nor an IP address")
+            raise ValueError("the host is not a valid name or IP address")
         return cls(host=host, port=number)
 
     @classmethod

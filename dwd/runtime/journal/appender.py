@@ -73,7 +73,7 @@ class Appender:
             raise self.failed
         size = aligned(BATCH_HEADER_BYTES + sum(map(frame_bytes, frames)))
         if size > self.policy.segment_bytes - HEADER_BYTES:
-            raise InvalidArgument("journal.append_size", f"a batch of {size} bytes exceeds a segment")
+            raise InvalidArgument("journal.append_size", f"a batch of {size} bytes is larger than a segment")
         if self._file is None or self._offset + size > self.policy.segment_bytes or self._sealed == self._segment:
             self._begin_segment()
         if self._opening_due:

@@ -44,7 +44,7 @@ class JournalReader:
             # Held while reading, so that no other thread can close the file meanwhile.
             content = self._file(segment).read_at(offset, length)
         if len(content) != length:
-            raise Corrupt("journal.short", f"segment {segment} ends before {offset + length}", segment=segment)
+            raise Corrupt("journal.short", f"segment {segment} ends before offset {offset + length}", segment=segment)
         return content
 
     def forget(self, segment: int) -> None:

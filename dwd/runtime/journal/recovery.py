@@ -75,7 +75,7 @@ class Recovery:
         if journal is not None:
             found.add(journal)
         if len(found) > 1:
-            raise Corrupt("journal.mixed", "segments of more than one journal in one place")
+            raise Corrupt("journal.mixed", "found segments of more than one journal in the same directory")
         self.unfinished: list[Path] = []
         """Segments without a header and without content: the power went while they were made. To be removed."""
         self._leave_out_unfinished()
@@ -83,8 +83,8 @@ class Recovery:
         if self._segments and self.journal is None:
             raise Corrupt(
                 "journal.headers",
-                f"no header of {len(self._segments)} segments verifies",
-                hint="this copy cannot be read; wipe it and let it be rebuilt from its peers",
+                f"none of the {len(self._segments)} segments has a valid header",
+                hint="this copy is unreadable; wipe it so that it is rebuilt from its peers",
             )
         self.tail = FIRST_TAIL
         self.torn: Damage | None = None

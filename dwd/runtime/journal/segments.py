@@ -77,7 +77,7 @@ class SegmentPolicy(Protocol):
 def encode_header(header: SegmentHeader) -> bytes:
     """HEADER_BYTES bytes. Raises InvalidArgument when the content is too long."""
     if len(header.journal) != JOURNAL_ID_BYTES or len(header.content) > HEADER_CONTENT_BYTES_MAX:
-        raise InvalidArgument("journal.header", "journal id or header content of the wrong size")
+        raise InvalidArgument("journal.header", "the journal ID or header content has the wrong size")
     fixed = _FIXED.pack(
         _MAGIC, FORMAT_VERSION, len(header.content), header.journal, header.segment, header.first_sequence
     )
@@ -88,7 +88,7 @@ def encode_header(header: SegmentHeader) -> bytes:
 def decode_header(page: Buffer) -> SegmentHeader:
     """Raises Corrupt, or VersionRefused for a sound header of a later format."""
     if len(page) < HEADER_BYTES:
-        raise Corrupt("journal.header", "segment header is cut short")
+        raise Corrupt("journal.header", "segment header is truncated")
     magic, version, length, journal, segment, first = _FIXED.unpack_from(page)
     (crc,) = _CRC.unpack_from(page, _FIXED.size)
     content = bytes(memoryview(page)[_CONTENT_AT : _CONTENT_AT + length])
@@ -99,7 +99,7 @@ def decode_header(page: Buffer) -> SegmentHeader:
     if version > FORMAT_VERSION:
         raise VersionRefused(
             "journal.version",
-            f"segment {segment} has format {version}, this daemon reads up to {FORMAT_VERSION}",
+            f"segment {segment} has format {version}, but this daemon supports formats up to {FORMAT_VERSION}",
             hint="start the newer daemon on this data",
             segment=segment,
         )

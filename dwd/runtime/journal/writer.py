@@ -69,7 +69,9 @@ class GroupCommitWriter:
         """`on_fatal` is called on the loop, once, when a sync failed."""
         room = appender.policy.segment_bytes - HEADER_BYTES
         if batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > room or queue_frames_max > FRAMES_PER_BATCH_MAX:
-            raise InvalidArgument("journal.limits", "the largest batch must fit a segment and its frames one batch")
+            raise InvalidArgument(
+                "journal.limits", "the largest batch must fit in a segment, and its frames in one batch"
+            )
         self._appender = appender
         self._name = name
         self._on_fatal = on_fatal
@@ -127,7 +129,7 @@ class GroupCommitWriter:
         if self._dead is not None:
             raise self._dead
         if not frames or size > self._batch_bytes_target or any(frame_bytes(f) > FRAME_BYTES_MAX for f in frames):
-            raise InvalidArgument("journal.append_size", f"an append of {len(frames)} frames and {size} bytes")
+            raise InvalidArgument("journal.append_size", f"invalid append size: {len(frames)} frames, {size} bytes")
         if self._queued_bytes + size > self._queue_bytes_max or (
             self._queued_frames + len(frames) > self._queue_frames_max
         ):

@@ -76,7 +76,7 @@ class Health:
 
     def _add(self, checks: dict[str, Check], name: str, check: Check) -> None:
         if name in self._live or name in self._started or name in self._ready:
-            raise InvariantViolation(f"two health checks are called {name}")
+            raise InvariantViolation(f"duplicate health check name {name}")
         checks[name] = check
 
 

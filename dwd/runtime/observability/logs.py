@@ -55,7 +55,7 @@ _DROPPED = metrics.counter(
 )
 _LEFT_OUT = metrics.counter(
     "dwd.logs.suppressed",
-    "Log lines that were left out because their kind was too frequent",
+    "Log lines suppressed by rate limiting",
     "{line}",
     needed_by=Audience.ON_CALL,
 )

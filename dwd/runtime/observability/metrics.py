@@ -191,7 +191,7 @@ class Histogram(Cumulative[Distribution]):
     def __init__(self, declared: Declaration, bounds: Sequence[float]) -> None:
         super().__init__(declared, lambda: Distribution([0] * (len(bounds) + 1)))
         if not bounds or any(low >= high for low, high in pairwise(bounds)):
-            raise InvariantViolation(f"{self.name}: histogram bounds must grow")
+            raise InvariantViolation(f"{self.name}: histogram bounds must increase")
         self.bounds = tuple(bounds)
 
     def record(self, value: float, exemplar: Exemplar | None = None, /, **labels: Label) -> None:
@@ -320,11 +320,11 @@ Declared = TypeVar("Declared", bound=Instrument)
 def declare(new: Declared) -> Declared:
     """`new`, or what the same definition made before. Raises InvariantViolation when two definitions disagree."""
     if _NAME.fullmatch(new.name) is None:
-        raise InvariantViolation(f"not a metric name: {new.name!r}")
+        raise InvariantViolation(f"invalid metric name: {new.name!r}")
     with _registering:
         known = _instruments.setdefault(new.name, new)
     if type(known) is not type(new) or known.declared != new.declared:
-        raise InvariantViolation(f"metric {new.name} is declared twice, differently")
+        raise InvariantViolation(f"metric {new.name} has two different declarations")
     return known
 
 

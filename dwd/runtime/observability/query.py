@@ -82,7 +82,7 @@ class Matcher:
     def __post_init__(self) -> None:
         _check_label(self.label)
         if len(self.value) > TEXT_LENGTH_MAX:
-            raise _bad(f"the value for {self.label} is too long", f"give at most {TEXT_LENGTH_MAX} characters")
+            raise _bad(f"the value for {self.label} is too long", f"use at most {TEXT_LENGTH_MAX} characters")
         if self.match in {Match.PATTERN, Match.NOT_PATTERN}:
             _fullmatch(self.value)
 
@@ -107,13 +107,13 @@ class Query:
 
     def __post_init__(self) -> None:
         if not 0 < len(self.metric) <= TEXT_LENGTH_MAX:
-            raise _bad("a query needs the name of a metric", "`dwctl metrics list` shows them")
+            raise _bad("a query needs a metric name", "run `dwctl metrics list` to see the metrics")
         if not 0 <= self.window_seconds <= SECONDS_MAX:
-            raise _bad(f"a window of {self.window_seconds} s is out of range", "the history goes back 400 days")
+            raise _bad(f"a window of {self.window_seconds} s is out of range", "the metrics history covers 400 days")
         if not 0 <= self.quantile <= 1:
-            raise _bad(f"{self.quantile} is not a quantile", "give a number from 0 to 1, such as 0.99")
+            raise _bad(f"{self.quantile} is not a valid quantile", "use a number from 0 to 1, such as 0.99")
         if max(len(self.where), len(self.by)) > LABELS_MAX:
-            raise _bad("the query names too many labels", f"name at most {LABELS_MAX}")
+            raise _bad("the query has too many labels", f"use at most {LABELS_MAX}")
         for label in self.by:
             _check_label(label)
 
@@ -131,9 +131,11 @@ class Span:
 
     def __post_init__(self) -> None:
         if not (0 <= self.seconds <= SECONDS_MAX and 0 <= self.step_seconds <= SECONDS_MAX and self.end_unix_ms >= 0):
-            raise _bad("the span of time is out of range", "the history goes back 400 days")
+            raise _bad("the time range is out of bounds", "the metrics history covers 400 days")
         if self.points > POINTS_MAX:
-            raise _bad(f"the span has {self.points:,} points", f"choose a longer step: {POINTS_MAX:,} points at most")
+            raise _bad(
+                f"the time range has {self.points:,} points", f"use a longer step: the limit is {POINTS_MAX:,} points"
+            )
 
     @property
     def step(self) -> int:
@@ -203,18 +205,18 @@ def _fullmatch(text: str) -> Callable[[str], object]:
     options = re2.Options()
     options.log_errors, options.max_mem = False, PATTERN_BYTES_MAX
     if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may
-        raise _bad(f"{text!r} names a class of Unicode", r"use a class like [a-z] or \w")
+        raise _bad(f"{text!r} uses a Unicode class, which is not supported", r"use a class like [a-z] or \w")
     try:
         return cast("Callable[[str], object]", re2.compile(text, options).fullmatch)
     except re2.error:
-        raise _bad(
-            f"{text!r} is not a pattern, or too large a one", "write it in RE2's syntax, such as 5.. or get|put"
-        ) from None
+        raise _bad(f"the pattern {text!r} is invalid or too large", "use RE2 syntax, such as 5.. or get|put") from None
 
 
 def _check_label(label: str) -> None:
     if _LABEL.fullmatch(label) is None:
-        raise _bad(f"{label[:64]!r} is not the name of a label", "`dwctl metrics list` shows the labels of each metric")
+        raise _bad(
+            f"{label[:64]!r} is not a valid label name", "run `dwctl metrics list` to see the labels of each metric"
+        )
 
 
 def _bad(message: str, hint: str) -> InvalidArgument:

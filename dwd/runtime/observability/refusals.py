@@ -13,14 +13,14 @@ from dwd.runtime.observability.metrics import Audience
 
 _REFUSED = metrics.counter(
     "dwd.validation.refused",
-    "Input that a rule refused, by rule and door",
+    "Inputs rejected by a validation rule, by rule and API",
     "{value}",
     labels=("door", "rule"),
     needed_by=Audience.AUDITORS,
 )
 _STRANGERS = metrics.counter(
     "dwd.authentication.refused",
-    "Requests whose key, token or signature was not accepted, by door",
+    "Requests whose key, token or signature was rejected, by API",
     "{request}",
     labels=("door",),
     needed_by=Audience.ON_CALL,
@@ -46,7 +46,7 @@ class Refusals:
             return
         _REFUSED.add(1, door=self._door, rule=rule)
         _LOG.info(
-            "input refused",
+            "input rejected",
             door=self._door,
             caller=caller,
             request=request,

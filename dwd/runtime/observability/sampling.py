@@ -19,14 +19,14 @@ TRACE_ID_DIGITS = 32
 
 _DECIDED = counter(
     "dwd.traces.decided",
-    "Traces by what became of them: kept as failed, slow or sample, else ordinary or over_limit",
+    "Traces by sampling decision: kept (failed, slow, sample) or dropped (ordinary, over_limit)",
     "{trace}",
     labels=("decision",),
     needed_by=Audience.DEVELOPERS,
 )
 EXPORTS = counter(
     "dwd.otlp.exports",
-    "Batches of traces and readings of metrics that were sent to the collector, or failed to be",
+    "Successful and failed exports of traces and metrics to the collector",
     "{export}",
     labels=("signal", "outcome"),
     needed_by=Audience.ON_CALL,

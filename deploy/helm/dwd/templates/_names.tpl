@@ -1,13 +1,13 @@
-{{/* A StatefulSet with a name of more than 52 characters cannot make pods. */}}
+{{/* A StatefulSet with a name of more than 52 characters cannot create pods. */}}
 {{- define "dwd.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-dwd" .Release.Name) (contains "dwd" .Release.Name) -}}
 {{- if or (gt (len $name) 52) (not (regexMatch "^[a-z][a-z0-9-]*$" $name)) -}}
-{{- fail (printf "%s must begin with a letter, and have at most 52 letters, digits and hyphens" $name) -}}
+{{- fail (printf "%s must start with a letter, and have at most 52 letters, digits and hyphens" $name) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}
 
-{{/* The name of what belongs to no namespace. No namespace has a dot, so two releases never share it. */}}
+{{/* Name of cluster-scoped resources. A namespace cannot contain a dot, so the name is unique per release. */}}
 {{- define "dwd.globalName" -}}
 {{ include "dwd.name" . }}.{{ .Release.Namespace }}
 {{- end -}}
@@ -28,7 +28,7 @@
 {{ include "dwd.name" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
 
-{{/* The names in the certificate of S3 and REST, with commas between them. `localhost` is for port-forward. */}}
+{{/* Comma-separated names in the S3 and REST certificate. `localhost` is for port-forward. */}}
 {{- define "dwd.dnsNames" -}}
 {{- $name := include "dwd.name" . -}}
 {{- $host := include "dwd.host" . -}}

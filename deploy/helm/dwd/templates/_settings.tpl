@@ -1,4 +1,4 @@
-{{/* dwd.toml: the value `config`, and over it what the pods' ports and mounts dictate. */}}
+{{/* dwd.toml: the `config` value, merged with the settings that the pods' ports and mounts require. */}}
 {{- define "dwd.settings" -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
 {{- $own := dict
@@ -15,7 +15,7 @@
 {{- range $section, $keys := $own -}}
 {{- range $key, $_ := $keys -}}
 {{- if hasKey (get $.Values.config $section | default dict) $key -}}
-{{- fail (printf "config.%s.%s is set by the chart; see values.yaml for the value that steers it" $section $key) -}}
+{{- fail (printf "config.%s.%s is set by the chart; see values.yaml for the value that controls it" $section $key) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -1,5 +1,5 @@
 {{- if and .Values.upgrades.managed .Values.upgrades.admissionPolicy -}}
-# Whoever may patch a StatefulSet may run anything, with any Secret of the namespace. RBAC cannot narrow that.
+# Permission to patch a StatefulSet allows running anything with any Secret of the namespace. RBAC cannot limit that.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -24,7 +24,7 @@ spec:
       expression: dyn(object).spec
     - name: old
       expression: dyn(oldObject).spec
-    # Pairs of an object's form after and before, each with the keys that may differ.
+    # Pairs of new and old values, each with the keys that may differ.
     - name: pairs
       expression: >-
         [[variables.new, variables.old, dyn(['template', 'updateStrategy'])],
@@ -43,7 +43,7 @@ spec:
         ) &&
         [variables.new.template.spec.containers, variables.new.template.spec.initContainers].all(
           containers, size(containers) == 1 && containers[0].image.matches(variables.images))
-    - message: a node may add only a container of its own image, with its own variables, mounts and rights
+    - message: a node may add only a container of its own image, with its own variables, mounts and privileges
       expression: >-
         request.resource.resource != 'pods' ||
         variables.new.ephemeralContainers.all(one,

@@ -1,7 +1,7 @@
 {{- $name := include "dwd.name" . -}}
 {{- $dnsNames := include "dwd.dnsNames" . -}}
 {{- if eq .Values.tls.source "own" -}}
-{{- /* What an earlier install made is kept. The certificate is made anew for new names, or after 550 of 825 days. */ -}}
+{{- /* Existing certificates are kept. The certificate is reissued when the names change, or after 550 of 825 days. */ -}}
 {{- $authority := dict -}}
 {{- $held := dict -}}
 {{- with lookup "v1" "Secret" .Release.Namespace (printf "%s-authority" $name) -}}
@@ -18,7 +18,7 @@
 {{- $data = dict "tls.crt" (b64enc $made.Cert) "tls.key" (b64enc $made.Key) "ca.crt" (b64enc $authority.Cert) -}}
 {{- $renewAt = now | dateModify "13200h" | date "2006-01-02" -}}
 {{- end -}}
-# No pod mounts this one.
+# No pod mounts this Secret.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,4 +1,4 @@
-{{- /* With one node a budget could only keep its machine from being drained. */ -}}
+{{- /* With one node, a budget would only block draining its machine. */ -}}
 {{- if gt (int .Values.replicas) 1 -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled -}}
-# Only what comes in is limited: backups, alerts and other regions are wherever operators say.
+# Only ingress is restricted, because backups, alerts and other regions can be at any address.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -14,7 +14,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "dwd.selector" . | nindent 14 }}
-    {{- /* A rule with an empty `from` would let everybody in. */}}
+    {{- /* A rule with an empty `from` would allow all sources. */}}
     {{- range $who, $port := dict "clients" "s3" "operators" "grpc" "monitors" "admin" }}
     {{- with get $.Values.networkPolicy $who }}
     - ports: [{port: {{ $port }}}]

@@ -8,7 +8,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "dwd.labels" . | nindent 4 }}
 ---
-# Every right is to named objects. The pods can list nothing, and create nothing.
+# All permissions are limited to named objects. The pods cannot list or create anything.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,4 @@
-{{- /* The pods fill these, and helm leaves alone the keys that it does not know. */ -}}
+{{- /* The pods fill these Secrets. Helm does not touch keys that it does not manage. */ -}}
 {{- range list "lobby" "s3" }}
 ---
 apiVersion: v1

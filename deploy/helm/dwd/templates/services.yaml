@@ -1,4 +1,4 @@
-# Clients of S3 reach the pods that are ready.
+# Routes S3 clients to the pods that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
   ports:
     - {name: s3, port: {{ .Values.service.port }}, targetPort: s3}
 ---
-# Gives each pod its name. A pod needs its peers to get ready, so the names do not wait for that.
+# Gives each pod a DNS name. A pod needs its peers to become ready, so the names are published before that.
 apiVersion: v1
 kind: Service
 metadata:

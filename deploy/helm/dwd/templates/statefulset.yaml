@@ -1,7 +1,7 @@
 {{- $name := include "dwd.name" . -}}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
 {{- $strategy := dict "type" "RollingUpdate" "rollingUpdate" (dict "partition" 0) -}}
-{{- /* `dwctl upgrade` owns the tag and the strategy of a cluster that runs. Helm must not put its own back. */ -}}
+{{- /* `dwctl upgrade` owns the tag and the strategy of a running cluster. Helm must not overwrite them. */ -}}
 {{- if .Values.upgrades.managed -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $strategy = .spec.updateStrategy -}}
@@ -10,7 +10,7 @@
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- /* The pre-flight gives the daemon's mounts to an ephemeral container, and Kubernetes allows that no subPath. */ -}}
+{{- /* The pre-flight check uses the daemon's mounts in an ephemeral container, where Kubernetes forbids subPath. */ -}}
 {{- range .Values.extraVolumeMounts -}}
 {{- if and $.Values.upgrades.managed (or .subPath .subPathExpr) -}}
 {{- fail (printf "the mount %s has a subPath, which would block every upgrade; mount the whole volume" .name) -}}
@@ -18,7 +18,7 @@
 {{- end -}}
 {{- $image := printf "%s:%s" .Values.image.repository $tag -}}
 
-{{- /* What the init container and the daemon's container have in common. */ -}}
+{{- /* Settings shared by the init container and the daemon's container. */ -}}
 {{- define "dwd.container" -}}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 env:
@@ -68,14 +68,14 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # After a full stop no pod gets ready without a quorum, so none may wait for the one before it.
+  # After a full stop, no pod becomes ready without a quorum, so the pods must start in parallel.
   podManagementPolicy: Parallel
   updateStrategy: {{- toYaml $strategy | nindent 4 }}
   selector:
     matchLabels: {{- include "dwd.selector" . | nindent 6 }}
   template:
     metadata:
-      # They name no version, so that a new chart by itself restarts nothing.
+      # The labels contain no version, so that a new chart version alone restarts no pods.
       labels:
         {{- include "dwd.selector" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -85,9 +85,9 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ $name }}
-      # A Service named dwd would set DWD_PORT, and dwd refuses variables that are no settings.
+      # A Service named dwd would set DWD_PORT, and dwd rejects DWD_ variables that are not settings.
       enableServiceLinks: false
-      # The pause container then reaps what drills leave, and a new release can tell which ports are the daemon's.
+      # Lets the pause container reap processes left by drills, and a new release identify the daemon's ports.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ add .Values.stop.noticeSeconds .Values.stop.drainSeconds 25 }}
       securityContext:
@@ -152,7 +152,7 @@ spec:
       containers:
         - name: dwd
           image: {{ $image | quote }}
-          # There is no preStop hook: on SIGTERM the daemon turns unready, hands over and drains before it ends.
+          # No preStop hook is needed: on SIGTERM the daemon becomes unready, transfers leadership and drains.
           command: [sh, -ec, 'DWD_NODE_ZONE="`cat /run/dwd/zone`" exec dwd run --config=/etc/dwd/dwd.toml']
           ports:
             - {name: grpc, containerPort: 7400}
@@ -170,8 +170,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # It passes once the node has caught up, so the next pod is not stopped before. A new node also waits for
-          # the layout to take it in.
+          # Passes once the node has caught up, so the next pod is not stopped too early. A new node also waits until
+          # the layout includes it.
           readinessProbe:
             httpGet: {path: /health/ready, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2

@@ -135,4 +135,4 @@ def _bounded(text: bytes) -> bytes:
 
 
 def _malformed() -> Corrupt:
-    return Corrupt("audit.malformed", "these bytes are no act of the audit trail")
+    return Corrupt("audit.malformed", "the data is not a valid audit event")

@@ -123,10 +123,10 @@ class Summary:
 
     def lines(self) -> Iterator[str]:
         if self.proof:
-            yield f"record {self.first} is in the trail of cluster {self.cluster}, under a signed root"
+            yield f"record {self.first} is in the audit log of cluster {self.cluster}, under a signed root"
         elif self.selection:
             yield f"intact: a signed selection of {self.records:,} records of cluster {self.cluster}"
-            yield f"only the signature vouches that these are all of {self.first} to {self.last} with {self.selection}"
+            yield f"only the signature confirms that these are all of {self.first} to {self.last} with {self.selection}"
         elif not self.records:
             yield f"intact: a signed export of cluster {self.cluster}, without records"
         else:
@@ -185,10 +185,10 @@ class Verifier:
         if not self._closed:
             raise Broken(Fault.TRUNCATED, self._line + 1, "the file ends before its signed last line")
         if self._rest:
-            raise Broken(Fault.MALFORMED, self._line + 1, "there is more after the signed last line")
+            raise Broken(Fault.MALFORMED, self._line + 1, "unexpected data after the signed last line")
         summary, newest = self._summary, max(self._anchors, default=0)
         if self._anchors and not (self._partial or summary.proof or 0 <= self._root - newest < summary.roots):
-            raise self._broken(Fault.TRUNCATED, f"root {newest} is anchored, and the file does not hold it")
+            raise self._broken(Fault.TRUNCATED, f"root {newest} is anchored, but missing from the file")
         summary.unchecked = len(self._anchors) - (summary.anchors or 0)
         return summary
 
@@ -211,10 +211,10 @@ class Verifier:
                 joined = b"".join(texts) if escaped or masked is line else b"".join(texts).replace(_MASK, b'"')
                 encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + joined
             except (ValueError, struct.error):
-                raise self._broken(Fault.MALFORMED, f"record {sequence} has a text that cannot be read") from None
+                raise self._broken(Fault.MALFORMED, f"record {sequence} has an invalid text field") from None
             leaf = sha256(encoded).digest()
             if leaf != a2b_hex(claimed):
-                raise self._broken(Fault.HASH_MISMATCH, f"record {sequence} is not what its hash was made of")
+                raise self._broken(Fault.HASH_MISMATCH, f"record {sequence} does not match its hash")
             if sequence != self._sequence + 1 or chain[16:] != self._hash:
                 self._leap(sequence, chain[16:])
             self._sequence, self._hash = sequence, leaf
@@ -235,9 +235,9 @@ class Verifier:
         if (summary.proof and not summary.records) or (summary.selection and sequence > self._sequence + 1):
             return
         if sequence != self._sequence + 1:
-            raise self._broken(Fault.SEQUENCE_GAP, f"record {sequence} stands where {self._sequence + 1} should")
+            raise self._broken(Fault.SEQUENCE_GAP, f"found record {sequence}, expected {self._sequence + 1}")
         if summary.records or (sequence == 1 and previous != _GENESIS):
-            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"record {sequence} does not name the record before it")
+            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"record {sequence} does not link to the previous record")
 
     def _other(self, line: bytes) -> None:
         summary = self._summary
@@ -249,9 +249,9 @@ class Verifier:
             summary.proof = True
             self._path = [a2b_hex(found[1][at : at + 64]) for at in range(0, len(found[1]), 64)]
         elif self._line == 1:
-            raise self._broken(Fault.MALFORMED, f"this is no export in JSON Lines of the format {FORMAT!r}")
+            raise self._broken(Fault.MALFORMED, f"this is not a JSON Lines export of format {FORMAT!r}")
         elif self._closed:
-            raise self._broken(Fault.MALFORMED, "there is more after the signed last line")
+            raise self._broken(Fault.MALFORMED, "unexpected data after the signed last line")
         elif found := _ROOT.fullmatch(line):
             self._signed_root(found)
         elif not summary.proof and (found := _CLOSING.fullmatch(line)):
@@ -271,10 +271,10 @@ class Verifier:
             self._link(number, first, last, previous)
             # Of a root that began before the file there is only its head, to which the chain leads.
             if head != self._hash or (first >= summary.first and tree != _tree_root(self._peaks)):
-                raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"root {number} was signed for other records")
+                raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"root {number} does not match the records")
         self._root, self._root_digest = number, sha256(message).digest()
         if self._anchors.get(number, {self._root_digest}) != {self._root_digest}:
-            raise self._broken(Fault.ANCHOR_MISMATCH, f"another root {number} was anchored: the trail was rewritten")
+            raise self._broken(Fault.ANCHOR_MISMATCH, f"root {number} differs from its anchor: the log was rewritten")
         if summary.anchors is not None:
             summary.anchors += number in self._anchors
         summary.roots, summary.rooted = summary.roots + 1, last
@@ -283,13 +283,13 @@ class Verifier:
 
     def _link(self, number: int, first: int, last: int, previous: bytes) -> None:
         if last != self._sequence or max(first, self._summary.first) != self._summary.rooted + 1:
-            raise self._broken(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, which are not before it")
+            raise self._broken(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, not the preceding records")
         if (self._root or first == 1) and (number, previous) != (self._root + 1, self._root_digest):
-            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"root {number} does not name root {self._root}")
+            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"root {number} does not link to root {self._root}")
 
     def _prove(self, first: int, last: int, tree: bytes) -> None:
         if self._summary.records != 1 or not first <= self._sequence <= last:
-            raise self._broken(Fault.SEQUENCE_GAP, "a proof has one record, which its root covers")
+            raise self._broken(Fault.SEQUENCE_GAP, "a proof must have one record, covered by its root")
         index, end, node = self._sequence - first, last - first, self._hash
         for sibling in self._path:
             if index & 1 or index == end:
@@ -309,14 +309,14 @@ class Verifier:
         if not self._summary.selection and self._sequence < self._summary.last:
             raise self._broken(Fault.TRUNCATED, f"records {self._sequence + 1} to {self._summary.last} are missing")
         if digest != self._file.digest():
-            raise self._broken(Fault.HASH_MISMATCH, "the file is not the one that was signed")
+            raise self._broken(Fault.HASH_MISMATCH, "the file does not match its signed hash")
         self._closed = True
 
     def _require_signed(self, signature: bytes, message: bytes, what: str) -> None:
         try:
             self._key.verify(signature, message)
         except InvalidSignature:
-            raise self._broken(Fault.SIGNATURE_INVALID, f"{what} was altered, or another key signed it") from None
+            raise self._broken(Fault.SIGNATURE_INVALID, f"{what} was altered, or signed with another key") from None
 
     def _broken(self, fault: Fault, what: str) -> Broken:
         return Broken(fault, self._line, what)
@@ -343,7 +343,7 @@ def parse_key(text: str) -> bytes:
     """Raises ValueError."""
     key = bytes.fromhex(text)
     if len(key) != 32:
-        raise ValueError("a key has 64 hex digits")
+        raise ValueError("a key must have 64 hex digits")
     return key
 
 
@@ -351,7 +351,7 @@ def read_anchor(name: str) -> tuple[int, bytes]:
     """Reads NUMBER-DIGEST, also as the name of an anchor's file. Raises ValueError."""
     found = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)*", name)
     if found is None:
-        raise ValueError("an anchor is written NUMBER-DIGEST")
+        raise ValueError("an anchor must have the form NUMBER-DIGEST")
     return int(found[1]), bytes.fromhex(found[2])
 
 
@@ -363,10 +363,10 @@ def read_chunks(path: Path) -> Iterator[bytes]:
 
 def main() -> int:
     """Returns 0 for a sound file and 1 for a broken one. Wrong arguments end it with 2."""
-    parser = argparse.ArgumentParser(description="Verify an export of dwd's audit trail, or the proof of a record.")
+    parser = argparse.ArgumentParser(description="Verify a dwd audit log export, or the proof of a record.")
     parser.add_argument("file", type=Path)
-    parser.add_argument("--key", required=True, help="the public key in hex, or a file that holds it")
-    parser.add_argument("--anchor", action="append", default=[], help="NUMBER-DIGEST of a root that must be there")
+    parser.add_argument("--key", required=True, help="the public key in hex, or a file that contains it")
+    parser.add_argument("--anchor", action="append", default=[], help="NUMBER-DIGEST of a root that must be present")
     given = parser.parse_args()
     try:
         summary = verify(read_chunks(given.file), read_key(given.key), map(read_anchor, given.anchor))

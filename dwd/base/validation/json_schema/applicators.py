@@ -35,7 +35,7 @@ def any_of(nodes: Sequence[Node]) -> Part:
             failure = yield from validator.hold(node, value, place)
             if failure is None:
                 return None
-        return failure if len(nodes) == 1 else Failure(place, "anyOf", f"one of {len(nodes)} forms")
+        return failure if len(nodes) == 1 else Failure(place, "anyOf", f"a match for one of {len(nodes)} schemas")
 
     return hold
 
@@ -45,7 +45,11 @@ def one_of(nodes: Sequence[Node]) -> Part:
         fitting = 0
         for node in nodes:
             fitting += (yield from validator.hold(node, value, place)) is None
-        return None if fitting == 1 else Failure(place, "oneOf", f"just one of {len(nodes)} forms, not {fitting}")
+        return (
+            None
+            if fitting == 1
+            else Failure(place, "oneOf", f"a match for exactly one of {len(nodes)} schemas, not {fitting}")
+        )
 
     return hold
 
@@ -54,7 +58,7 @@ def none_of(nodes: Sequence[Node]) -> Part:
     def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
             if (yield from validator.hold(node, value, place)) is None:
-                return Failure(place, "not", "what the schema does not exclude")
+                return Failure(place, "not", "values that the schema does not exclude")
         return None
 
     return hold
@@ -78,7 +82,7 @@ def like(pattern: Pattern) -> Part:
         text = str(value)
         if validator.step(pattern.steps(text)):
             yield
-        return None if pattern.is_in(text) else Failure(place, "pattern", f"texts like {pattern.text[:100]}")
+        return None if pattern.is_in(text) else Failure(place, "pattern", f"strings that match {pattern.text[:100]}")
 
     return hold
 
@@ -147,9 +151,9 @@ def contains(node: Node, at_least: int, at_most: int | None) -> Part:
         for item in value if isinstance(value, list) else ():
             found += (yield from validator.hold(node, item, place)) is None
         if found < at_least:
-            return Failure(place, "contains", f"at least {at_least} items that it names")
+            return Failure(place, "contains", f"at least {at_least} matching items")
         if at_most is not None and found > at_most:
-            return Failure(place, "contains", f"at most {at_most} items that it names")
+            return Failure(place, "contains", f"at most {at_most} matching items")
         return None
 
     return hold
@@ -157,4 +161,4 @@ def contains(node: Node, at_least: int, at_most: int | None) -> Part:
 
 def unique(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
     differ = yield from all_differ(validator, value if isinstance(value, list) else [])
-    return None if differ else Failure(place, "uniqueItems", "items that all differ")
+    return None if differ else Failure(place, "uniqueItems", "unique items")

@@ -114,11 +114,11 @@ def _required(given: Json) -> Check:
 
 def _dependent_required(given: Json) -> Check:
     if not isinstance(given, dict):
-        raise Unfit("an object of lists of names")
+        raise Unfit("an object whose values are lists of names")
     wanted = {name: _has_all(texts(names)) for name, names in given.items()}
     return Check(
         "dependentRequired",
-        "what the names that are there ask for",
+        "objects that have all dependent properties",
         dict,
         lambda value: all(has_all(value) for name, has_all in wanted.items() if name in value),
         _steps_of(given),
@@ -133,7 +133,7 @@ def _has_all(names: list[str]) -> Callable[[dict[str, Json]], bool]:
 def whole(given: Json) -> int:
     """Raises Unfit."""
     if not _is_number(given) or given != int(given) or given < 0:
-        raise Unfit("a whole number from 0")
+        raise Unfit("a non-negative integer")
     return int(given)
 
 

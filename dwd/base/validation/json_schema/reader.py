@@ -66,10 +66,10 @@ class Reader:
         if isinstance(given, bool):
             return Node() if given else Node(checks=[Check("false", "nothing", object, lambda _: False)])
         if not isinstance(given, dict):
-            raise unfit(place, "a schema is an object, true or false")
+            raise unfit(place, "a schema must be an object, true or false")
         if id(given) not in self._nodes:
             if len(self._nodes) == NODES_MAX:
-                raise unfit(place, f"there may be {NODES_MAX:,} schemas in a document")
+                raise unfit(place, f"a document can contain at most {NODES_MAX:,} schemas")
             self._nodes[id(given)] = Node()
             self._unread.append((self._nodes[id(given)], given, place))
         return self._nodes[id(given)]
@@ -81,7 +81,7 @@ class Reader:
                 if keyword in CHECKS:
                     node.check(CHECKS[keyword](value))
             except Unfit as error:
-                raise unfit(f"{place}/{keyword}", f"it wants {error}") from None
+                raise unfit(f"{place}/{keyword}", f"expected {error}") from None
         if "pattern" in given:
             node.parts.append((str, applicators.like(_pattern(given["pattern"], f"{place}/pattern"))))
         self._alternatives(node, given, place)
@@ -90,16 +90,18 @@ class Reader:
 
     def _refuse_unknown(self, given: Given, place: str) -> None:
         if given.get("$schema", DIALECT) != DIALECT:
-            raise unfit(place, f"$schema may be {DIALECT}", hint="most schemas of other drafts need only that changed")
+            raise unfit(
+                place, f"$schema must be {DIALECT}", hint="for most schemas of other drafts, changing $schema is enough"
+            )
         if "$id" in given and given is not self._document:
-            raise unfit(place, "$id may stand at the top only")
+            raise unfit(place, "$id is allowed only at the top level")
         for keyword in given:
             if keyword not in _KNOWN and not keyword.startswith("x-"):
                 close = difflib.get_close_matches(keyword, _KNOWN, n=1)
-                hint = f"did you mean {close[0]}?" if close else "remarks of your own begin with x-"
-                raise unfit(place, f"{keyword[:64]!r} is no keyword that is offered", hint=hint)
+                hint = f"did you mean {close[0]}?" if close else "start custom keywords with x-"
+                raise unfit(place, f"unsupported keyword {keyword[:64]!r}", hint=hint)
             if keyword in _NEED and _NEED[keyword] not in given:
-                raise unfit(place, f"{keyword} means nothing without {_NEED[keyword]}")
+                raise unfit(place, f"{keyword} has no effect without {_NEED[keyword]}")
 
     def _alternatives(self, node: Node, given: Given, place: str) -> None:
         """What holds further schemas against the value itself."""
@@ -134,7 +136,7 @@ class Reader:
 
     def _items(self, node: Node, given: Given, place: str) -> None:
         if isinstance(given.get("items"), list):
-            raise unfit(f"{place}/items", "a list of schemas is called prefixItems")
+            raise unfit(f"{place}/items", "use prefixItems for a list of schemas")
         if "prefixItems" in given or "items" in given:
             first = self._listed(given, "prefixItems", place) if "prefixItems" in given else []
             others = self._node(given.get("items", True), f"{place}/items")
@@ -145,23 +147,23 @@ class Reader:
                 at_least = whole(given.get("minContains", 1))
                 at_most = whole(given["maxContains"]) if "maxContains" in given else None
             except Unfit as error:
-                raise unfit(f"{place}/contains", f"its limits want {error}") from None
+                raise unfit(f"{place}/contains", f"minContains and maxContains must be {error}") from None
             node.parts.append((list, applicators.contains(wanted, at_least, at_most)))
         if not isinstance(given.get("uniqueItems", False), bool):
-            raise unfit(f"{place}/uniqueItems", "it wants true or false")
+            raise unfit(f"{place}/uniqueItems", "expected true or false")
         if given.get("uniqueItems"):
             node.parts.append((list, applicators.unique))
 
     def _listed(self, given: Given, keyword: str, place: str) -> list[Node]:
         schemas = given[keyword]
         if not isinstance(schemas, list) or not schemas:
-            raise unfit(f"{place}/{keyword}", "it wants a list of schemas")
+            raise unfit(f"{place}/{keyword}", "expected a list of schemas")
         return [self._node(schema, f"{place}/{keyword}/{index}") for index, schema in enumerate(schemas)]
 
     def _named(self, given: Given, keyword: str, place: str) -> dict[str, Node]:
         schemas = given.get(keyword, {})
         if not isinstance(schemas, dict):
-            raise unfit(f"{place}/{keyword}", "it wants an object of schemas")
+            raise unfit(f"{place}/{keyword}", "expected an object of schemas")
         return {name: self._node(schema, f"{place}/{keyword}/{name}") for name, schema in schemas.items()}
 
     def _referred(self, reference: Json, place: str) -> Node:
@@ -169,7 +171,7 @@ class Reader:
         own = str(self._document.get("$id", "")) if isinstance(self._document, dict) else ""
         path = str(reference).removeprefix(own.removesuffix("#"))
         if not isinstance(reference, str) or not (path == "#" or path.startswith("#/")):
-            raise unfit(place, "$ref may lead to a place in the same document only, like #/$defs/name")
+            raise unfit(place, "$ref must point into the same document, like #/$defs/name")
         target: Json = self._document
         for escaped in unquote(path).split("/")[1:]:
             name = escaped.replace("~1", "/").replace("~0", "~")
@@ -179,7 +181,7 @@ class Reader:
             elif isinstance(target, list) and index is not None and index < len(target):
                 target = target[index]
             else:
-                raise unfit(place, f"$ref leads nowhere: {path[:100]}")
+                raise unfit(place, f"$ref target not found: {path[:100]}")
         return self._node(target, path)
 
     def _refuse_circles(self) -> None:
@@ -195,7 +197,7 @@ class Reader:
                     on_path.discard(id(node))
                     done.add(id(node))
                 elif id(step) in on_path:
-                    raise unfit("#", "its references lead in a circle")
+                    raise unfit("#", "circular references")
                 else:
                     path.append((step, iter(step.same_value)))
                     on_path.add(id(step))
@@ -204,7 +206,7 @@ class Reader:
 def unfit(place: str, why: str, *, hint: str = "") -> InvalidArgument:
     return InvalidArgument(
         "validation.schema",
-        f"The schema cannot be used: at {place[:200]}: {why}",
+        f"Invalid schema at {place[:200]}: {why}",
         hint=hint,
         rule="schema",
         allowed=why,
@@ -213,7 +215,7 @@ def unfit(place: str, why: str, *, hint: str = "") -> InvalidArgument:
 
 def _pattern(text: Json, place: str) -> Pattern:
     if not isinstance(text, str):
-        raise unfit(place, "it wants a text")
+        raise unfit(place, "expected a string")
     try:
         return Pattern(text)
     except InvalidArgument as error:

@@ -28,7 +28,7 @@ class Schema:
             place = pointer(failure.place)
             raise InvalidArgument(
                 "validation.schema_refused",
-                f"The document does not fit its schema at {place}: {failure.keyword} accepts {failure.allowed}",
+                f"The document does not match its schema at {place}: {failure.keyword} accepts {failure.allowed}",
                 rule="schema",
                 allowed=failure.allowed,
                 keyword=failure.keyword,

@@ -90,7 +90,7 @@ class Validator:
         if not node.parts:
             return None
         if self._depth == DEPTH_MAX:
-            raise _too_much(f"at most {DEPTH_MAX} schemas inside each other")
+            raise _too_much(f"at most {DEPTH_MAX} levels of nested schemas")
         self._depth += 1
         for kind, part in node.parts:
             if isinstance(value, kind):
@@ -124,8 +124,8 @@ def pointer(place: Place) -> str:
 def _too_much(allowed: str) -> InvalidArgument:
     return InvalidArgument(
         "validation.schema_steps",
-        "The document cannot be held against its schema in a reasonable time.",
-        hint="make its nesting flatter, or the schema's alternatives tell themselves apart by a constant",
+        "Validating the document against its schema would take too long.",
+        hint="reduce the nesting, or distinguish the schema's alternatives with a constant",
         rule="schema",
         allowed=allowed,
     )

@@ -75,7 +75,7 @@ class _Servicer(wire.AddressesServicer):
     async def Tell(self, request: pb.TellRequest, context: Context) -> pb.TellReply:
         caller = peer_of(context).node_id
         if caller is None:
-            raise PermissionDenied("addresses.nodes_only", "only nodes of the cluster tell where they are")
+            raise PermissionDenied("addresses.nodes_only", "only cluster nodes can announce their addresses")
         self._admit(caller)
         told = self._table.told(_hint(caller, request.address, request.incarnation))
         reply = pb.TellReply(node=self._table.node)
@@ -89,7 +89,11 @@ class _Servicer(wire.AddressesServicer):
         """Raises Busy when a node speaks too often."""
         now = self._clock.monotonic()
         if now - self._last.get(caller, -TELL_SECONDS_MIN) < TELL_SECONDS_MIN:
-            raise Busy("addresses.too_often", "this node was told a moment ago", hint="try again")
+            raise Busy(
+                "addresses.too_often",
+                "addresses were announced to this node too recently",
+                hint="retry in a few seconds",
+            )
         if caller not in self._last and len(self._last) > len(self._table.hints.nodes()):
             self._last.clear()
         self._last[caller] = now
@@ -98,5 +102,5 @@ class _Servicer(wire.AddressesServicer):
 def _hint(node: NodeId, address: str, incarnation: int) -> Hint:
     """Raises InvalidArgument for values that no correct node sends."""
     if not (0 < node < 1 << ID_BITS and is_address(address) and 0 < incarnation <= INCARNATION_MAX):
-        raise InvalidArgument("addresses.malformed", f"no address of a node: {address[:ADDRESS_CHARS_MAX]!r}")
+        raise InvalidArgument("addresses.malformed", f"invalid node address: {address[:ADDRESS_CHARS_MAX]!r}")
     return Hint(node=node, address=address, incarnation=incarnation)

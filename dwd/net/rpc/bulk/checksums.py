@@ -22,7 +22,7 @@ class Checksummed:
             return None
         message = memoryview(framed)[_CRC_BYTES:]
         if crc32c(message).to_bytes(_CRC_BYTES) != framed[:_CRC_BYTES]:
-            raise Unavailable("bulk.checksum", "a message was damaged on its way", hint="check the network")
+            raise Unavailable("bulk.checksum", "a message was corrupted in transit", hint="check the network")
         return message
 
     async def write(self, message: Buffer) -> None:

@@ -38,7 +38,7 @@ Retire = Callable[[], None]
 
 _OPENED = metrics.counter(
     "dwd.rpc.bulk.streams",
-    "Streams opened for fragments, by way: clear, grpc",
+    "Streams opened for fragments, by transport: clear, grpc",
     "{stream}",
     labels=("way",),
     needed_by=Audience.DEVELOPERS,
@@ -109,11 +109,11 @@ class BulkDialer:
                 _ = await lane.read()
         except (OSError, DwError) as error:
             _log.warning(
-                "no bulk lane to a node: fragments go over gRPC, which costs more",
+                "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
                 peer=hex_id(node),
                 port=port,
-                error=str(error) or "no answer",
-                hint="set rpc.bulk_port there and open it in the firewall, or set rpc.bulk to off",
+                error=str(error) or "no response",
+                hint="set rpc.bulk_port on that node and open it in the firewall, or set rpc.bulk to off",
             )
             return None
         call.add_done_callback(lambda _: lane.cut())
@@ -193,4 +193,4 @@ async def _try_again(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], 
 
 
 def _failed(task: str, error: BaseException) -> None:
-    _log.error("a try for a bulk lane failed", task=task, exc_info=error)
+    _log.error("a bulk connection attempt failed", task=task, exc_info=error)

@@ -36,7 +36,7 @@ PAUSE_SECONDS = 0.2
 
 _REFUSED = metrics.counter(
     "dwd.rpc.bulk.refused",
-    "Connections to the bulk port without a good ticket",
+    "Connections to the bulk port without a valid ticket",
     "{connection}",
     needed_by=Audience.AUDITORS,
 )
@@ -67,7 +67,7 @@ class BulkListener:
                     await context.write(OFFER.pack(self.port, ticket))
                     lane = await shown
             except TimeoutError:
-                raise Unavailable("bulk.ticket_expired", "the ticket was not shown in time") from None
+                raise Unavailable("bulk.ticket_expired", "the ticket was not presented in time") from None
             lane.message_bytes_max = MESSAGE_BYTES_MAX
             await lane.write(b"")
             await serve(Checksummed(lane))

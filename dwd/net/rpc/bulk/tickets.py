@@ -48,7 +48,7 @@ class Tickets:
         `host` is the IP address from which it must be shown.
         """
         if len(self._issued) >= self._limit:
-            raise Busy("bulk.too_many_lanes", f"this node serves {self._limit} bulk lanes already")
+            raise Busy("bulk.too_many_lanes", f"this node has reached its limit of {self._limit} bulk connections")
         ticket = secrets.token_bytes(TICKET_BYTES)
         shown: asyncio.Future[SocketCarrier] = asyncio.get_running_loop().create_future()
         self._issued[ticket] = host, shown
@@ -63,5 +63,7 @@ class Tickets:
         """Hand the connection to the call that waits for it. Raises PermissionDenied."""
         holder, shown = self._issued.get(ticket, (None, None))
         if shown is None or shown.done() or holder != host:
-            raise PermissionDenied("bulk.bad_ticket", "the ticket is unknown, used, late, or of another host")
+            raise PermissionDenied(
+                "bulk.bad_ticket", "the ticket is unknown, already used, expired, or for another host"
+            )
         shown.set_result(connection)

@@ -144,7 +144,7 @@ class RpcClient(Generic[Q, A, T, Message]):
                 carrier.cut()
 
     async def _read(self, carrier: Opened[Message]) -> None:
-        reason: DwError = Unavailable("exchange.lost", "the connection to the node broke")
+        reason: DwError = Unavailable("exchange.lost", "lost the connection to the node")
         try:
             while (message := await carrier.read()) is not None:
                 self._deliver(message)
@@ -166,7 +166,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._end_if_finished()
 
     async def _write(self, carrier: Opened[Message]) -> None:
-        reason: DwError = Unavailable("exchange.lost", "the connection to the node broke")
+        reason: DwError = Unavailable("exchange.lost", "lost the connection to the node")
         core = self._core
         try:
             while True:
@@ -199,7 +199,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._sweep, self._sweep_at = None, NEVER
         now = self._clock.monotonic()
         late = self._core.expire(now)
-        self._fail(late, DeadlineExceeded("exchange.deadline", "the node did not answer in time"))
+        self._fail(late, DeadlineExceeded("exchange.deadline", "the node did not respond in time"))
         if self._core.next_deadline != NEVER:
             self._sweep_later(self._core.next_deadline, now)
         if late:

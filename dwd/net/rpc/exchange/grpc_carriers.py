@@ -71,7 +71,7 @@ class _Outgoing(Generic[Message]):
                 self._call.add_done_callback(ended)
                 _ = await step
         except TimeoutError as error:
-            raise Unavailable("rpc.unreachable", "no connection to the node came about in time") from error
+            raise Unavailable("rpc.unreachable", "timed out connecting to the node") from error
 
 
 class GrpcStream(_Outgoing[Message]):
@@ -133,7 +133,7 @@ def _ended(error: BaseException) -> BaseException:
         return Unavailable("rpc.cancelled", "the call was cancelled")
     if isinstance(error, grpc.RpcError):
         return translate(error, sent=False)
-    return Unavailable("rpc.over", f"the call is over: {error}")
+    return Unavailable("rpc.over", f"the call has ended: {error}")
 
 
 def _unwritten(error: BaseException) -> BaseException:

@@ -96,7 +96,7 @@ class OneWaySender(Generic[P, Message]):
                 failures = 0
                 if await self._pump(self._carrier, tasks):
                     continue
-                reason = self._over or Unavailable("exchange.lost", "the connection to the node broke")
+                reason = self._over or Unavailable("exchange.lost", "lost the connection to the node")
             except DwError as error:
                 reason = self._over or error
             self._drop(reason)
@@ -129,7 +129,7 @@ class OneWaySender(Generic[P, Message]):
 
     async def _read(self, carrier: Opened[Message]) -> None:
         """Waits for the stream to end. The peer sends nothing."""
-        reason: DwError = Unavailable("exchange.lost", "the node ended the stream")
+        reason: DwError = Unavailable("exchange.lost", "the node closed the stream")
         try:
             while await carrier.read() is not None:
                 pass

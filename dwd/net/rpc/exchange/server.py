@@ -92,7 +92,9 @@ class ServerStream(Generic[R, A, Message]):
         """Answer a request; another answer to it, and one to a stream that is over, is dropped."""
         size = self._rules.size(answer)
         if size > self._limits.answer_bytes_max:
-            too_large = Unavailable("exchange.answer_too_large", f"an answer of {size} bytes does not fit a message")
+            too_large = Unavailable(
+                "exchange.answer_too_large", f"a response of {size} bytes exceeds the message size limit"
+            )
             answer = self._rules.refusal(call.request, too_large)
             size = self._rules.size(answer)
         if self._core.answer(call, answer, size):
@@ -120,7 +122,7 @@ class ServerStream(Generic[R, A, Message]):
             self.answer(call, answer)
 
     async def _read(self) -> None:
-        reason: DwError | None = Unavailable("exchange.lost", "the connection to the node broke")
+        reason: DwError | None = Unavailable("exchange.lost", "lost the connection to the node")
         core = self._core
         try:
             while (message := await self._carrier.read()) is not None:
@@ -155,7 +157,7 @@ class ServerStream(Generic[R, A, Message]):
                 await self._room
 
     async def _write(self) -> None:
-        reason: DwError | None = Unavailable("exchange.lost", "the connection to the node broke")
+        reason: DwError | None = Unavailable("exchange.lost", "lost the connection to the node")
         core = self._core
         try:
             while not core.finished:

@@ -77,12 +77,12 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._finished = True
 
     def cut(self) -> None:
-        self._break(Unavailable("exchange.cut", "the connection was cut"))
+        self._break(Unavailable("exchange.cut", "the connection was aborted"))
 
     async def _send(self, pieces: tuple[Buffer, ...]) -> None:
         await self._writable.wait()
         if self._broken is not None or self._finished or self.transport.is_closing():
-            raise Unavailable("exchange.over", "the connection takes no more messages")
+            raise Unavailable("exchange.over", "the connection accepts no more messages")
         self.transport.writelines(pieces)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -90,7 +90,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self.transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._break(Unavailable("exchange.lost", f"the connection broke: {exc or 'the peer closed it'}"))
+        self._break(Unavailable("exchange.lost", f"the connection was lost: {exc or 'the peer closed it'}"))
 
     def pause_writing(self) -> None:
         if self._broken is None:
@@ -120,7 +120,11 @@ class SocketCarrier(asyncio.BufferedProtocol):
             rest = rest[_LENGTH.size :]
             if self._peer_finished or self.message_bytes_max < length < _END:
                 self._filled = 0
-                self._break(Corrupt("exchange.bad_frame", "the peer sent a message too large, or one after its last"))
+                self._break(
+                    Corrupt(
+                        "exchange.bad_frame", "the peer sent an oversized message, or a message after its final one"
+                    )
+                )
                 return
             if length == _END:
                 self._peer_finished = True

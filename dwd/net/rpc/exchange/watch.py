@@ -42,4 +42,4 @@ class StallWatch:
         if left > 0:
             self._timer = self._loop.call_later(left, self._look)
             return
-        self._stalled(Unavailable("exchange.peer_stalled", f"the node has taken nothing for {self._seconds:g} s"))
+        self._stalled(Unavailable("exchange.peer_stalled", f"the node has not read any data for {self._seconds:g} s"))

@@ -44,8 +44,8 @@ class RoutingService(wire.RoutingServicer):
             async with asyncio.timeout(HANDSHAKE_MS / 1000):
                 first = await call.read()
         except TimeoutError:
-            raise DeadlineExceeded("rpc.deadline", "the caller did not say whom to connect to") from None
+            raise DeadlineExceeded("rpc.deadline", "the caller did not specify a target node in time") from None
         if first is None or not first.node:
-            raise InvalidArgument("rpc.tunnel_malformed", "the first message names the node to connect to")
+            raise InvalidArgument("rpc.tunnel_malformed", "the first message must specify the target node")
         async with over_tcp(self._directory.address(NodeId(first.node))) as far:
             await join(CallPipe(call), far)

@@ -290,7 +290,7 @@ class Routes:
         try:
             peer.tunnel, peer.route = self._tunnel(node, route), route
         except OSError as error:
-            _log.warning("no tunnel could be opened", peer=hex_id(node), error=str(error))
+            _log.warning("cannot open a tunnel", peer=hex_id(node), error=str(error))
             return
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)

@@ -126,7 +126,7 @@ async def over_tcp(address: str, *, small_packets: bool = False) -> AsyncIterato
         async with asyncio.timeout(CONNECT_MS / 1000):
             connection = await _connect(address, small_packets=small_packets)
     except OSError as error:
-        raise Unavailable("rpc.unreachable", f"the node cannot be reached: {str(error) or 'no answer'}") from error
+        raise Unavailable("rpc.unreachable", f"the node is unreachable: {str(error) or 'no response'}") from error
     with connection:
         yield SocketPipe(connection)
 
@@ -159,7 +159,7 @@ async def join(one: Pipe, other: Pipe) -> None:
 
 def log_failure(task: str, error: BaseException) -> None:
     """Reports a defect in a task of this package."""
-    _log.error("going round a link failed", task=task, exc_info=error)
+    _log.error("routing around a link failed", task=task, exc_info=error)
 
 
 async def _connect(address: str, *, small_packets: bool) -> socket.socket:

@@ -75,10 +75,12 @@ class Child:
         """Describes what happened to a process whose heartbeat failed."""
         code = await _exit_code(self._process)
         if code is None:
-            return "failed to answer a pulse"
+            return "did not respond to a heartbeat"
         if code == Exit.CONFLICT:
-            return "is of another version than the daemon: restart the daemon to finish the upgrade"
-        return f"exited with code {code}" if code >= 0 else f"was ended by signal {-code} ({signal.strsignal(-code)})"
+            return "runs a different version than the daemon: restart the daemon to finish the upgrade"
+        return (
+            f"exited with code {code}" if code >= 0 else f"was terminated by signal {-code} ({signal.strsignal(-code)})"
+        )
 
 
 @asynccontextmanager

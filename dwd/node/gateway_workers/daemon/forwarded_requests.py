@@ -22,7 +22,7 @@ WORKING_SECONDS = CALL_SECONDS / 3
 
 _PASSED = metrics.counter(
     "dwd.gateway.passed_on",
-    "Requests that gateway workers left to the daemon",
+    "Requests that gateway workers forwarded to the daemon",
     "{request}",
     labels=("operation",),
     needed_by=Audience.PLANNERS,
@@ -76,7 +76,7 @@ class ForwardedRequests:
 
     def _request(self, call: IpcCall) -> _Request:
         if call.subject not in self._open:
-            raise Unavailable("gateway.request_over", "the daemon has given the request up", hint="try again")
+            raise Unavailable("gateway.request_over", "the daemon abandoned the request", hint="retry the request")
         return self._open[call.subject][0]
 
 

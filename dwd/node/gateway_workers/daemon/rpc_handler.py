@@ -94,7 +94,7 @@ class WorkerRpcHandler:
             isinstance(outcome, WrongShard) or (isinstance(outcome, DwError) and outcome.code == EXPIRED)
         ):
             raise OutcomeUnknown(
-                "meta.outcome_unknown", "the session or the shard ended while the command was on its way"
+                "meta.outcome_unknown", "the session or the shard was closed while the command was in flight"
             )
         return encode_outcome(outcome)
 

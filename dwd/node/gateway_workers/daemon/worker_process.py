@@ -34,7 +34,10 @@ BACKOFF_SECONDS_MAX = 60.0
 """The back-off is reset once a worker has run this long."""
 
 _REPLACED = metrics.counter(
-    "dwd.gateway.workers.replaced", "Gateway workers that ended or were ended", "{process}", needed_by=Audience.ON_CALL
+    "dwd.gateway.workers.replaced",
+    "Gateway workers that exited or were terminated",
+    "{process}",
+    needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
 
@@ -74,7 +77,7 @@ class WorkerProcess:
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self._last_end, self.replaced = reason, self.replaced + 1
             _REPLACED.add(1)
-            _log.warning("a gateway worker is replaced", gateway_worker=self._number, reason=reason, in_seconds=pause)
+            _log.warning("replacing a gateway worker", gateway_worker=self._number, reason=reason, in_seconds=pause)
             self._become(GatewayWorkerState.BACKING_OFF)
             await _wait(self._stopping, pause)
 
@@ -143,13 +146,13 @@ class WorkerProcess:
                 break
             if waited == SILENT_SECONDS and not starting:
                 self._become(GatewayWorkerState.SILENT)
-        return f"gave no answer for {patience} s"
+        return f"did not respond for {patience} s"
 
     def _why_leave(self, child: Child) -> str:
         if child.leaving or self._stopping.is_set():
             return "was asked to stop"
         if (held := resident_bytes(child.pid)) > self._limits.worker_bytes_max:
-            return f"held {format_bytes(held)} of memory, more than [gateway] worker_bytes_max"
+            return f"used {format_bytes(held)} of memory, more than [gateway] worker_bytes_max"
         return ""
 
     def _become(self, state: GatewayWorkerState) -> None:

@@ -123,7 +123,7 @@ class Gateway:
 
     def address(self, node_id: NodeId) -> str:
         if node_id not in self._news.addresses:
-            raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+            raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
         return self._news.addresses[node_id]
 
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:

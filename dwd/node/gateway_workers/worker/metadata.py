@@ -93,10 +93,10 @@ class ConsensusProxy:
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         del payload, deadline
-        raise NotLeader("raft.not_leader", "a gateway worker leads no group", group=group, leader_node=self._node)
+        raise NotLeader("raft.not_leader", "a gateway worker cannot lead a group", group=group, leader_node=self._node)
 
     def status(self, group: GroupId) -> GroupStatus:
-        raise NotFound("raft.no_such_group", "a gateway worker is a member of no group", group=group)
+        raise NotFound("raft.no_such_group", "a gateway worker is not a member of any group", group=group)
 
     def serves(self, group: GroupId) -> bool:
         return group in self._databases.sound
@@ -134,4 +134,4 @@ class DaemonFreshness(Freshness):
         self.require()
 
     def _reason(self) -> str:
-        return "this node's copy of control is too old to go by: the daemon has not confirmed it"
+        return "this node's copy of the control group is stale: the daemon has not confirmed it"

@@ -78,7 +78,7 @@ class Triage:
         return bool(jobs) and any(job.kind == RESTORE for job in jobs)
 
     async def find(self, *_: object, **__: object) -> None:
-        raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
+        raise Unavailable("restore.not_here_yet", "a restore has just started", hint="retry the request")
 
     async def cover(self, *_: object, **__: object) -> bool:
         return self.are_running() or self._view.has_records(ATTEMPT_KIND)

@@ -130,15 +130,15 @@ class Sender:
         except Rejected:
             taken = False
         except Exception:  # noqa: BLE001 - one batch that cannot be encoded must not end all exports
-            _log.exception("telemetry cannot be encoded", signal=signal)
+            _log.exception("cannot encode telemetry", signal=signal)
             taken = False
         EXPORTS.add(signal=signal, outcome="sent" if taken else "failed")
         if taken and signal in self._failing:
             self._failing.remove(signal)
-            _log.info("the collector takes telemetry again", signal=signal)
+            _log.info("the collector accepts telemetry again", signal=signal)
         elif not taken and signal not in self._failing:
             self._failing.add(signal)
-            _log.warning("the collector takes no telemetry", signal=signal, hint="see [telemetry] otlp_endpoint")
+            _log.warning("cannot send telemetry to the collector", signal=signal, hint="see [telemetry] otlp_endpoint")
 
 
 def _check_answers(stub: Any, count_field: str) -> None:

@@ -1,4 +1,4 @@
-# meta/argument_specs.yaml explains each.
+# See meta/argument_specs.yaml for descriptions.
 dwd_group: dwd
 dwd_cluster_name: dwd
 dwd_zone: default

@@ -5,7 +5,7 @@
     mode: "0644"
   loop: "{{ dwd_packages }}"
 
-# A new release is installed beside the running one. Nothing restarts.
+# A new release is installed alongside the running one. Nothing restarts.
 - name: Install the packages
   ansible.builtin.command:
     argv: >-
@@ -17,14 +17,14 @@
   register: dwd_apt
   changed_when: "'Setting up' in dwd_apt.stdout"
 
-- name: Refuse a disk that is not mounted, whose data would fill the system's disk
+- name: Check that each disk is mounted, so that data does not fill the system disk
   ansible.builtin.command:
     argv: [mountpoint, "{{ item }}"]
   loop: "{{ dwd_disks }}"
   changed_when: false
   check_mode: false
 
-- name: Make a directory on each disk
+- name: Create a directory on each disk
   ansible.builtin.file:
     path: "{{ item }}/dwd"
     state: directory
@@ -33,19 +33,19 @@
     mode: "0700"
   loop: "{{ dwd_disks }}"
 
-- name: Make the directory for additions to the unit
+- name: Create the systemd drop-in directory
   ansible.builtin.file:
     path: /etc/systemd/system/dwd.service.d
     state: directory
     mode: "0755"
 
-- name: Let the unit write to the disks
+- name: Allow the service to write to the disks
   ansible.builtin.template:
     src: disks.conf.j2
     dest: /etc/systemd/system/dwd.service.d/disks.conf
     mode: "0644"
 
-- name: Write the settings, if dwd finds no fault in them
+- name: Validate and write the settings
   ansible.builtin.template:
     src: dwd.toml.j2
     dest: "{{ dwd_config }}"
@@ -54,7 +54,7 @@
     validate: dwd check-config --config %s
   register: dwd_settings
 
-- name: Note that a node needs a restart
+- name: Mark the node for a restart
   ansible.builtin.copy:
     content: ""
     dest: "{{ dwd_restart_marker }}"

@@ -1,20 +1,20 @@
-- name: Found the cluster on the first host
+- name: Create the cluster on the first host
   ansible.builtin.command:
     cmd: "{{ dwd_as_daemon }} dwd init --config {{ dwd_config }} --cluster-name {{ dwd_cluster_name | quote }}"
     creates: /var/lib/dwd/identity/identity.json
   when: inventory_hostname == dwd_first
 
-- name: Start the hosts that are nodes
+- name: Start the existing nodes
   ansible.builtin.import_tasks: start.yaml
   when: inventory_hostname == dwd_first or dwd_identity.stat.exists
 
-- name: Admit the other hosts
+- name: Add the other hosts
   when: inventory_hostname != dwd_first and not dwd_identity.stat.exists
   block:
     - name: Get a certificate for dwctl
       ansible.builtin.import_tasks: operator.yaml
 
-    - name: Make a token for each
+    - name: Create a join token for each host
       ansible.builtin.command: "{{ dwd_as_daemon }} dwctl node join-token --json --context {{ dwd_operator_dir }}"
       delegate_to: "{{ dwd_first }}"
       throttle: 1
@@ -22,8 +22,8 @@
       changed_when: true
       no_log: true
 
-    # The token goes in through standard input, because everybody can read arguments.
-    - name: Join
+    # Pass the token on standard input, because other users can read command arguments.
+    - name: Join the cluster
       ansible.builtin.command:
         cmd: "{{ dwd_as_daemon }} dwd join - --config {{ dwd_config }}"
         stdin: "{{ (dwd_token.stdout | from_json).token }}"
@@ -32,10 +32,10 @@
       failed_when: false
       no_log: true
 
-    - name: Say why a host could not join
+    - name: Report why a host could not join
       ansible.builtin.fail:
         msg: "{{ dwd_joined.stderr }}"
       when: dwd_joined.rc != 0
 
-    - name: Start them
+    - name: Start the new nodes
       ansible.builtin.import_tasks: start.yaml

@@ -1,7 +1,7 @@
 - name: Get a certificate for dwctl
   ansible.builtin.import_tasks: operator.yaml
 
-- name: Wait until the cluster can spare {{ dwd_node }}
+- name: Wait until it is safe to restart {{ dwd_node }}
   ansible.builtin.command: "{{ dwd_as_daemon }} dwctl wait cluster=healthy heal=done --context {{ dwd_operator_dir }}"
   changed_when: false
 
@@ -11,7 +11,7 @@
     state: restarted
   delegate_to: "{{ dwd_node }}"
 
-- name: Wait for the return of {{ dwd_node }}
+- name: Wait for the startup of {{ dwd_node }}
   ansible.builtin.uri:
     url: "{{ hostvars[dwd_node].dwd_probe }}"
     validate_certs: false
@@ -21,7 +21,7 @@
   retries: 150
   delay: 2
 
-- name: Take the note away from {{ dwd_node }}
+- name: Remove the restart marker from {{ dwd_node }}
   ansible.builtin.file:
     path: "{{ dwd_restart_marker }}"
     state: absent

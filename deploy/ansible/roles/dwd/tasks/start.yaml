@@ -6,7 +6,7 @@
     daemon_reload: true
   register: dwd_service
 
-# It asks this machine itself, whose certificate may be for another name.
+# The request goes to this machine, whose certificate may be for another name.
 - name: Wait until the daemon has started
   ansible.builtin.uri:
     url: "{{ dwd_probe }}"
@@ -15,5 +15,5 @@
   until: dwd_started.status == 200
   retries: 150
   delay: 2
-  # A node whose settings have changed may listen elsewhere until it is restarted.
+  # A node whose settings have changed may listen on another address until it is restarted.
   when: not dwd_identity.stat.exists or dwd_service is changed

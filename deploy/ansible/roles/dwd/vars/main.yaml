@@ -1,6 +1,6 @@
 dwd_config: /etc/dwd/dwd.toml
 dwd_operator_dir: /var/lib/dwd/ansible
-# A marker outlives a run that broke off, which a handler would not.
+# Unlike a handler, a marker file survives an interrupted run.
 dwd_restart_marker: /etc/dwd/restart-needed
 # Neither sudo nor ACLs are needed to act as the daemon's user.
 dwd_as_daemon: runuser -u dwd --

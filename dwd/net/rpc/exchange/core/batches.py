@@ -39,11 +39,11 @@ class BatchCodec:
         found: list[tuple[int, memoryview, int]] = []
         while at < end:
             if at + ENTRY_HEAD_BYTES > end:
-                raise Corrupt("exchange.cut_short", "a message of another node is cut short")
+                raise Corrupt("exchange.cut_short", "a message from another node is truncated")
             length, correlation = _ENTRY.unpack_from(view, at)
             at += ENTRY_HEAD_BYTES
             if at + length > end:
-                raise Corrupt("exchange.cut_short", "a message of another node is cut short")
+                raise Corrupt("exchange.cut_short", "a message from another node is truncated")
             found.append((correlation, view[at : at + length], length))
             at += length
         return found

@@ -143,11 +143,13 @@ class ClientCore(Generic[Q, T, W]):
         if self._state is not State.OPEN:
             raise Unavailable("exchange.over", "the stream to the node has ended")
         if deadline <= now:
-            raise DeadlineExceeded("exchange.deadline", "no time was left to ask another node")
+            raise DeadlineExceeded(
+                "exchange.deadline", "the deadline expired before the request was sent to another node"
+            )
         if len(self._waiting) >= self._limits.waiting_max or not self._outbox.has_room(size):
-            raise Busy("exchange.busy", f"{len(self._waiting)} requests wait for one node", hint="try again later")
+            raise Busy("exchange.busy", f"{len(self._waiting)} requests are waiting for one node", hint="retry later")
         if size > self._limits.request_bytes_max:
-            raise InvalidArgument("exchange.too_large", f"a request of {size} bytes does not fit a message")
+            raise InvalidArgument("exchange.too_large", f"a request of {size} bytes exceeds the message size limit")
         correlation = self._next
         self._next = correlation + 1
         asked = Pending(correlation, request, size, answer_bytes, deadline, tag, waiter)
@@ -193,14 +195,14 @@ class ClientCore(Generic[Q, T, W]):
         asked = self._waiting.get(correlation)
         if asked is None:
             if correlation >= self._next:
-                raise Corrupt("exchange.never_asked", "the node answered a request that was never made")
+                raise Corrupt("exchange.never_asked", "the node responded to an unknown request")
             return None
         if asked.sent_at == NEVER:
-            raise Corrupt("exchange.never_sent", "the node answered a request that was not sent")
+            raise Corrupt("exchange.never_sent", "the node responded to a request that was not sent")
         slack = self._limits.answer_slack_bytes
         if slack is not None and size > asked.answer_bytes + slack:
             raise Corrupt(
-                "exchange.window_violated", f"the node answered {size} bytes where {asked.answer_bytes} were asked for"
+                "exchange.window_violated", f"the node returned {size} bytes, but {asked.answer_bytes} were requested"
             )
         self._settle(asked)
         return asked

@@ -107,7 +107,7 @@ class ServerCore(Generic[R, A]):
         refused: list[Call[R]] = []
         for correlation, request, size, answer_bytes in requests:
             if correlation in self._open:
-                raise Corrupt("exchange.asked_twice", "the node uses one correlation for two requests")
+                raise Corrupt("exchange.asked_twice", "the node used the same correlation ID for two requests")
             if len(self._open) >= self._limits.requests_max:
                 call = Call(correlation, request, size, 0)
                 refused.append(call)
