@@ -40,7 +40,7 @@ async def _gather(context: FeatureContext) -> tuple[Backup, ...]:
 @check(
     "no-backup",
     "Objects are not backed up",
-    "Redundancy does not bring back what was deleted by mistake, or lost with the site.",
+    "Redundancy does not protect against accidental deletion or the loss of the site.",
     SOURCE,
     Source.CONTROL,
 )
@@ -51,15 +51,15 @@ def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
     covered = {backup.bucket for backup in facts.of_features.get(SOURCE, ())}
     left_out = [bucket.name for bucket in facts.buckets if bucket.name not in covered]
     if not covered:
-        yield warning("cluster", f"no policy saves its objects, of which there are {facts.objects:,}", command)
+        yield warning("cluster", f"no backup policy covers the cluster's objects ({facts.objects:,})", command)
     elif "" not in covered and left_out:
-        yield advice("cluster", f"no policy saves the buckets {first_few(left_out)}", command)
+        yield advice("cluster", f"no backup policy covers the buckets {first_few(left_out)}", command)
 
 
 @check(
     "backup-late",
-    "A backup policy does not keep up",
-    "A restore would lose more than the policy promises.",
+    "A backup policy is falling behind",
+    "A restore would lose more data than the policy allows.",
     SOURCE,
 )
 def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
@@ -68,7 +68,11 @@ def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
         for alarm in backup.alarms:
             yield warning(subject, alarm.removeprefix(f"{subject}: "), f"dwctl backup policy show {backup.name}")
         if not backup.automatic:
-            yield advice(subject, "it runs only by hand", f"dwctl backup policy set {backup.name} --schedule daily")
+            yield advice(
+                subject,
+                "it has no schedule and runs only manually",
+                f"dwctl backup policy set {backup.name} --schedule daily",
+            )
 
 
 CHECKS = FeatureChecks(checks=(no_backup, backup_late), after="survival-goal", sources={SOURCE: _gather})

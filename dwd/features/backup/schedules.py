@@ -94,7 +94,7 @@ class Scheduler:
     async def _started(self, kept: Kept[Schedule]) -> Schedule:
         dr, schedule = self._dr, kept.value
         now = dr.clock.unix_ms()
-        due, trouble = schedule.timetable.next_after(now), "its window had closed"
+        due, trouble = schedule.timetable.next_after(now), "its start window had passed"
         if schedule.timetable.is_open(now):
             try:
                 async with asyncio.timeout(START_SECONDS):
@@ -105,10 +105,10 @@ class Scheduler:
                         deadline=dr.deadline(),
                     )
             except TimeoutError:
-                trouble = "making its plan took too long"
+                trouble = "planning timed out"
             except DwError as error:
                 due, trouble = min(due, now + RETRY_MS) if error.retryable else due, error.message
             else:
                 return replace(schedule, due_unix_ms=due, last_job=job, trouble="")
-        _log.warning("a scheduled job was not started", schedule=kept.name, reason=trouble)
+        _log.warning("scheduled job did not start", schedule=kept.name, reason=trouble)
         return replace(schedule, due_unix_ms=due, trouble=trouble)

@@ -32,7 +32,7 @@ def start(context: FeatureContext) -> None:
         """The first node knows of the restore before the control group does."""
         is_pending = dr.meta.view.topology_or_none() and dr.meta.view.has_records("restore.pending")
         why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""
-        return why or ("this cluster is still to be restored" if was_ordered and starts_from_backup(context) else "")
+        return why or ("this cluster has not been restored yet" if was_ordered and starts_from_backup(context) else "")
 
     context.health.add_ready("restore", why_not_ready)
 

@@ -51,26 +51,26 @@ class TakeOverKind:
         dr, repo = self._dr, arguments.get("repo", "")
         held = records.paused_summary(one.path for one in await records.paused(dr)) or "nothing"
         if arguments == {"discard": "true"}:
-            return JobPlan(steps=(DISCARD,), lines=(f"remove for good what restores left paused: {held}",))
+            return JobPlan(steps=(DISCARD,), lines=(f"permanently delete what restores left paused: {held}",))
         if arguments.keys() != {"repo"}:
             hint = "see `dwctl backup take-over --help`"
-            raise InvalidArgument("restore.arguments", "name a repository, or discard what is paused", hint=hint)
+            raise InvalidArgument("restore.arguments", "specify a repository, or pass --discard", hint=hint)
         await require_repo(dr, repo)
         if why := why_pending(dr):
-            raise Conflict("restore.pending", why, hint="take over once the restore is done")
+            raise Conflict("restore.pending", why, hint="take over after the restore finishes")
         restored = await self._restoration(repo)
         reader = await self._sources.reader(repo)
         newest, stamp = await reader.latest()
-        warnings = ["the old cluster is refused by its repositories from now on"]
+        warnings = ["the old cluster will no longer be able to write to its repositories"]
         if stamp > restored.started and newest.cluster != dr.cluster:
-            warnings.append(f"the old cluster has written to {repo} since the restore {job_name(restored.job)} began")
+            warnings.append(f"the old cluster has written to {repo} since restore {job_name(restored.job)} started")
             if not force:
-                hint = "stop it, or pass --force; never take over from a rehearsal"
+                hint = "stop the old cluster, or pass --force; never take over after a test restore"
                 raise SafetyRefused("restore.original_runs", warnings[-1], hint=hint)
         lines = (
-            f"become the writer of repository {repo}, under the name that it had, and of the other saved ones",
-            f"bring back remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
-            f"resume what is paused, and run each backup policy: {held}",
+            f"become the writer of repository {repo} (under its original name) and of the other restored repositories",
+            f"restore remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
+            f"run each backup policy, and resume what is paused: {held}",
         )
         return JobPlan(steps=STEPS, lines=lines, warnings=(*warnings, *await lost_ends(dr, repo, reader)))
 
@@ -87,9 +87,13 @@ class TakeOverKind:
 
     async def verify(self, job: RunningJob) -> None:
         if held := records.paused_summary(one.path for one in await records.paused(self._dr)):
-            raise Conflict("restore.still_paused", f"another restore has left paused: {held}", hint="take over again")
+            raise Conflict(
+                "restore.still_paused",
+                f"another restore left these items paused: {held}",
+                hint="run the take-over again",
+            )
         repo = job.arguments.get("repo")
-        job.conclude((await self._restoration(repo)).taken_over if repo else "nothing is paused any more")
+        job.conclude((await self._restoration(repo)).taken_over if repo else "nothing is paused now")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was resumed stays."""
@@ -157,10 +161,10 @@ class TakeOverKind:
         for name in names:
             tasks += await self._first_run(job, name)
         if not names:
-            tasks.append("there is no backup policy: `dwctl backup policy set`")
-        result = f"this cluster has taken the place of the old one; backup policies: {', '.join(names) or 'none'}"
+            tasks.append("no backup policy exists: run `dwctl backup policy set`")
+        result = f"this cluster has replaced the old cluster; backup policies: {', '.join(names) or 'none'}"
         restored = await self._restoration(job.arguments["repo"])
-        said = ("; TO DO: ".join((result, *tasks)), f"the restored state is of {time_of(restored.recovered)}", *ends)
+        said = ("; TO DO: ".join((result, *tasks)), f"the restored state is as of {time_of(restored.recovered)}", *ends)
         restored = replace(restored, taken_over="; ".join(said)[:RESULT_CHARACTERS_MAX])
         await restorations(self._dr).put(numbered(restored.job), restored, fence=job.fence)
 
@@ -174,7 +178,7 @@ class TakeOverKind:
                 ends = await record_archive_ends(dr, name, repository)
             except DwError as error:
                 tasks.append(
-                    f"repository {name} was not read ({error.message}): `dwctl backup repo attach --take-over`"
+                    f"cannot read repository {name} ({error.message}): run `dwctl backup repo attach --take-over`"
                 )
                 continue
             old = {last.policy: end for last, end in ends if last.cluster != dr.cluster}
@@ -188,7 +192,7 @@ class TakeOverKind:
             schedule = from_json(schedules.Schedule, json.dumps(json.loads(record.body) | {"due_unix_ms": 0}).encode())
             if name.startswith(f"{PRUNE}/"):  # after a disaster, people decide when the old backups may go
                 command = f"dwctl backup repo schedule {name.partition('/')[2]} {PRUNE} '{schedule.timetable.cron}'"
-                return None, f"once the old backups may go, run `{command}`"
+                return None, f"when the old backups can be pruned, run `{command}`"
             now = dr.clock.unix_ms()
             with suppress(InvalidArgument):  # the scheduler reports a time zone that is missing here
                 schedule = replace(schedule, due_unix_ms=schedule.timetable.next_after(now), set_unix_ms=now)
@@ -196,15 +200,15 @@ class TakeOverKind:
         if record.path.startswith(_POLICIES):
             repo = from_json(Policy, record.body).repo
             known = await repos(dr).find(repo)
-            return record, "" if known else f"policy {name} needs the repository {repo}: `dwctl backup repo add`"
+            return record, "" if known else f"policy {name} requires repository {repo}: run `dwctl backup repo add`"
         saved = replace(from_json(Repo, record.body), added_unix_ms=dr.clock.unix_ms())
         if await repos(dr).find(name):
-            return None, f"the name {name} is taken: attach {saved.location} with `dwctl backup repo attach`"
+            return None, f"the name {name} is already in use: attach {saved.location} with `dwctl backup repo attach`"
         try:
             if not saved.read_only:
                 await self._become_writer(saved.location, record.secret)
         except DwError as error:
-            task = f"repository {name} is read-only ({error.message}): `dwctl backup repo attach --take-over`"
+            task = f"repository {name} is read-only ({error.message}): run `dwctl backup repo attach --take-over`"
             return replace(record, body=to_json(replace(saved, read_only=True))), task
         return replace(record, body=to_json(saved)), ""
 
@@ -216,7 +220,7 @@ class TakeOverKind:
         except LeaseLost:
             raise
         except DwError as error:
-            return (f"policy {policy} did not start ({error.message}): `dwctl backup run {policy}`",)
+            return (f"policy {policy} did not start ({error.message}): run `dwctl backup run {policy}`",)
         return ()
 
 

@@ -68,8 +68,8 @@ async def backup_warning(context: FeatureContext) -> str:
     """Says what disabling a key cannot do. Repositories that the cluster has forgotten may hold its objects too."""
     names = ", ".join([kept.name async for kept in repos(dr_context(context)).each()]) or "none"
     return (
-        "backups never change: whoever has the identity of a repository can still read the objects under this key;"
-        f" repositories of this cluster: {names}"
+        "existing backups are not changed: anyone with a repository identity can still read the objects "
+        f"encrypted with this key; repositories of this cluster: {names}"
     )
 
 

@@ -62,7 +62,11 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         if not request.cron:
             await schedules(dr).remove(name)
         elif request.scenario == "key-loss":
-            raise InvalidArgument("drill.by_hand", "the cluster keeps no escrow key", hint="run key-loss by hand")
+            raise InvalidArgument(
+                "drill.by_hand",
+                "key-loss cannot be scheduled because the cluster does not store the escrow key",
+                hint="run key-loss manually",
+            )
         else:
             times = Timetable(cron=request.cron, zone=request.zone or "UTC", window_seconds=request.window_seconds)
             by = str(peer_of(context))

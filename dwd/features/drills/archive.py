@@ -75,7 +75,7 @@ class Archive:
                 report for scenario in SCENARIO_INFO if (report := await self.find(scenario, parse_job_name(name)))
             ]
         if not found:
-            raise NotFound("drill.no_report", f"there is no report of {name}", hint="see `dwctl drill list`")
+            raise NotFound("drill.no_report", f"no report found for {name}", hint="see `dwctl drill list`")
         return found[-1]
 
     async def public_key(self) -> str:

@@ -82,14 +82,16 @@ class Canaries:
         """Sets the period, and makes the bucket for `owner`. Raises InvalidArgument, Conflict."""
         dr = self._dr
         if every_seconds > EVERY_SECONDS_MAX:
-            raise InvalidArgument("drill.canary_period", "canaries are written at least hourly", hint="try 10s")
+            raise InvalidArgument("drill.canary_period", "the canary interval must be at most one hour", hint="try 10s")
         if every_seconds:
             with suppress(AlreadyExists):
                 caller = Caller(user=owner, access_key="", admin=True)
                 await self._objects.create_bucket(caller, BUCKET, deadline=dr.deadline())
             holder = (await fresh_bucket(dr.objects, BUCKET, deadline=dr.deadline())).owner
             if holder != owner and not ((user := dr.meta.view.user(holder)) and user.admin):
-                raise Conflict("drill.canary_bucket", f"{BUCKET} belongs to {holder}", hint="have that bucket deleted")
+                raise Conflict(
+                    "drill.canary_bucket", f"{BUCKET} belongs to {holder}", hint="ask its owner to delete the bucket"
+                )
         now = dr.clock.unix_ms()
         return await self._head.update(
             dr.cluster, lambda old: replace(old or Notes(), every_seconds=every_seconds, switched_unix_ms=now)

@@ -33,7 +33,7 @@ async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]
     deadline = dr.deadline(STOP_SECONDS)
     chosen = [row.job for row in await live_drills(dr) if job in {None, row.job}]
     if job is not None and not chosen:
-        raise NotFound("drill.not_running", f"{job_name(job)} is no running drill", hint="see `dwctl drill list`")
+        raise NotFound("drill.not_running", f"{job_name(job)} is not a running drill", hint="see `dwctl drill list`")
     for one in chosen:
         with suppress(Conflict):  # it has just ended
             await dr.jobs.ask(one, JobWish.CANCEL, deadline=dr.deadline())

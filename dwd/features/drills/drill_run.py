@@ -20,7 +20,7 @@ A = TypeVar("A")
 
 PATIENCE_SECONDS = 180.0
 POLL_SECONDS = 0.25
-UNTOUCHED = "this cluster's nodes and data are not touched"
+UNTOUCHED = "this cluster's nodes and data are not affected"
 
 
 @frozen
@@ -93,4 +93,4 @@ class DrillRun:
             except DwError as error:
                 last = f"; the last error was: {error.message}"
             await asyncio.sleep(POLL_SECONDS)
-        raise DwError("drill.in_vain", f"waited {PATIENCE_SECONDS:.0f} s in vain for {what}{last}")
+        raise DwError("drill.in_vain", f"timed out after {PATIENCE_SECONDS:.0f} s waiting for {what}{last}")

@@ -46,12 +46,14 @@ async def borrow(drill: DrillRun) -> bytes:
 async def lend(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
     """Hands the identity over once the drill asks for it. Raises InvalidArgument, NotFound, Conflict."""
     if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
-        raise InvalidArgument("drill.identity", "that is no identity", hint="give a file of `dwctl backup keygen`")
+        raise InvalidArgument("drill.identity", "invalid identity", hint="pass a file created by `dwctl backup keygen`")
     envelopes = dr.records(_KIND, Envelope)
     while (kept := await envelopes.find(_ONE)) is None or kept.value.job != job:
         if (await dr.jobs.get(job, deadline=dr.deadline())).over or dr.clock.monotonic() > deadline:
             name = job_name(job)
-            raise Conflict("drill.not_asking", f"{name} asks for no identity", hint=f"see `dwctl job show {name}`")
+            raise Conflict(
+                "drill.not_asking", f"{name} is not waiting for an identity", hint=f"see `dwctl job show {name}`"
+            )
         await asyncio.sleep(POLL_SECONDS)
     sealed = _SUITE.encrypt(identity, X25519PublicKey.from_public_bytes(kept.value.public))
     await envelopes.put(_ONE, replace(kept.value, sealed=sealed), expected=kept.revision)

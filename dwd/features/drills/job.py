@@ -49,7 +49,7 @@ _OUTCOMES = {Result.PASSED: Outcome.SUCCESSFUL, Result.FAILED: Outcome.FAILED, R
 
 _ENDED = metrics.counter(
     "dwd.drills.ended",
-    "Drills that this node reported on, by scenario and result",
+    "Drills finished on this node, by scenario and result",
     "{drill}",
     labels=("scenario", "result"),
     needed_by=Audience.AUDITORS,
@@ -82,12 +82,20 @@ class DrillKind:
         forced = force and not spec.live
         for row in await live_drills(self._dr):
             if row.arguments != arguments_of(arguments):
-                raise Busy("drill.under_way", f"drill {job_name(row.job)} is under way", hint="wait, or stop it")
+                raise Busy(
+                    "drill.under_way",
+                    f"drill {job_name(row.job)} is already running",
+                    hint="wait for it to finish, or stop it",
+                )
         async for kept in injections(self._dr).each():
-            raise Busy("drill.under_way", f"{kept.value.what} by drill {kept.name}", hint="see `dwctl drill list`")
+            raise Busy(
+                "drill.under_way",
+                f"drill {kept.name} has not been reverted yet: {kept.value.what}",
+                hint="see `dwctl drill list`",
+            )
         if not forced and (trouble := await self._lasting_trouble()):
-            hint = "mend that first: `dwctl why cluster`" + ("" if spec.live else "; or override: --force")
-            raise SafetyRefused("drill.degraded", f"no drill on a degraded cluster: {trouble}", hint=hint)
+            hint = "run `dwctl why cluster` and fix the problem first" + ("" if spec.live else ", or pass --force")
+            raise SafetyRefused("drill.degraded", f"cannot run a drill on a degraded cluster: {trouble}", hint=hint)
         outline = await self._scenario_of(spec).outline(spec)
         require_space(self._dr.scratch, outline.scratch_bytes)
         alarms = "" if forced else "if this cluster degrades or its canaries fail, "
@@ -96,9 +104,12 @@ class DrillKind:
             lines=(
                 *outline.scope,
                 f"objectives: RTO {shown(spec.rto_seconds)}, RPO {shown(spec.rpo_seconds)}",
-                f"it stops {alarms}if the runner's disk fills, or after {shown(spec.timeout_seconds)}",
+                (
+                    f"the drill stops {alarms}if the disk of the node that runs it fills up, or after "
+                    f"{shown(spec.timeout_seconds)}"
+                ),
             ),
-            warnings=("forced: the health of this cluster is not watched",) if forced else (),
+            warnings=("forced: the health of this cluster is not monitored during the drill",) if forced else (),
             details=to_json(_Details(repo=outline.repo, forced=forced)),
         )
 
@@ -110,10 +121,10 @@ class DrillKind:
             if repo := from_json(_Details, job.plan.details).repo:
                 await repo_lock.enter(self._dr, repo, job)
             drill = await self._begun(job)
-            await drill.note(f"the drill began on node {drill.report.runner}")
+            await drill.note(f"the drill started on node {drill.report.runner}")
             report = await self._played(drill)
             await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
-        await self._conclude(job, "it was paused, or its runner was lost")
+        await self._conclude(job, "the drill was paused, or the node that ran it was lost")
 
     async def verify(self, job: RunningJob) -> None:
         report = await self._archive.named(job_name(job.id))
@@ -123,7 +134,7 @@ class DrillKind:
         job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {one}" for name, one in report.figures()))
 
     async def cancelled(self, job: RunningJob) -> None:
-        await self._conclude(job, "an operator stopped it")
+        await self._conclude(job, "an operator stopped the drill")
 
     async def _begun(self, job: RunningJob) -> DrillRun:
         dr, topology = self._dr, self._dr.meta.view.topology()
@@ -157,8 +168,10 @@ class DrillKind:
             return broken_off(drill.report, Result.FAILED, error.message)
         except Exception as error:  # noqa: BLE001 - whatever goes wrong, there is a report and the undoing
             if limit.expired():
-                return broken_off(drill.report, Result.TIMED_OUT, f"it took over {shown(drill.spec.timeout_seconds)}")
-            _log.exception("a drill met an unexpected error", job=drill.report.job)
+                return broken_off(
+                    drill.report, Result.TIMED_OUT, f"the drill took longer than {shown(drill.spec.timeout_seconds)}"
+                )
+            _log.exception("drill failed with an unexpected error", job=drill.report.job)
             return broken_off(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
         return judged(drill.report)
 
@@ -189,7 +202,7 @@ class DrillKind:
 
     async def _require_health(self, latency: LatencyCheck | None = None) -> None:
         if trouble := await self._lasting_trouble(latency):
-            raise SafetyRefused("drill.degraded", f"this cluster degraded: {trouble}")
+            raise SafetyRefused("drill.degraded", f"this cluster became degraded: {trouble}")
 
     async def _lasting_trouble(self, latency: LatencyCheck | None = None) -> str:
         found: list[str] = []
@@ -200,7 +213,7 @@ class DrillKind:
                 if latency is not None and (slow := await latency.slowed()):
                     found.append(slow)
                 if (await self._canaries.notes()).overdue(self._dr.clock.unix_ms()):
-                    found.append("canary writes fail")
+                    found.append("canary writes are failing")
             except DwError as error:
                 found = [error.message]
             if not found:
@@ -225,7 +238,7 @@ class DrillKind:
         await self._archive.file(job, report)
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
         log = _log.info if report.result is Result.PASSED else _log.warning
-        log("a drill ended", job=report.job, scenario=report.scenario, result=report.result.value)
+        log("drill finished", job=report.job, scenario=report.scenario, result=report.result.value)
 
     async def _undone(self, job: RunningJob) -> bool:
         deadline = self._dr.deadline(UNDO_SECONDS)
@@ -233,7 +246,7 @@ class DrillKind:
             with suppress(DwError):  # the report says so if it lasts, and the janitor shows the error
                 if await undo(self._dr, job.id):
                     return True
-            await job.report(blocker="the undoing of what the drill injected")
+            await job.report(blocker="the injected faults to be reverted")
             await job.wait(BEAT_SECONDS)
         return False
 
@@ -252,6 +265,8 @@ def _verdict(job: RunningJob, report: Report) -> VerifyResult:
         job=job.id,
         started_unix_ms=report.began_unix_ms,
         ended_unix_ms=report.ended_unix_ms,
-        summary=f"restored into a scratch cluster in {shown(report.rto.seconds)}" if proven else "no proven restore",
+        summary=f"restored into a scratch cluster in {shown(report.rto.seconds)}"
+        if proven
+        else "the restore was not verified",
         findings=() if proven else report.failures,
     )

@@ -19,13 +19,13 @@ SCHEDULES = "drill/"
 
 _FAILED = gauge(
     "dwd.drills.failed",
-    "1 if a scenario's last drill failed or timed out; from control's leader",
+    "1 if a scenario's last drill failed or timed out; reported by the control group leader",
     labels=("scenario",),
     needed_by=Audience.ON_CALL,
 )
 _OVERDUE = gauge(
     "dwd.drills.overdue",
-    "Time since a scheduled drill was due, if none has come to a verdict since; from control's leader",
+    "Time since a scheduled drill became due without a result; reported by the control group leader",
     "s",
     labels=("scenario",),
     needed_by=Audience.ON_CALL,

@@ -31,11 +31,13 @@ async def call(
             with fenced_by(fence) if fence else nullcontext():
                 answer = await admin.call(actor, step.verb, revealed(task.input, secrets))
     except TimeoutError:
-        raise DeadlineExceeded("runbook.timeout", f"{step.verb} did not answer in time") from None
+        raise DeadlineExceeded("runbook.timeout", f"{step.verb} timed out") from None
     except DwError:
         raise
     except Exception as error:  # noqa: BLE001 - a defect of one method must not keep the run from being undone
-        raise OutcomeUnknown("runbook.defect", f"{step.verb} met a defect: {type(error).__name__}") from None
+        raise OutcomeUnknown(
+            "runbook.defect", f"{step.verb} failed with an internal error: {type(error).__name__}"
+        ) from None
     return concealed(answer, task.path, found), found
 
 
@@ -45,7 +47,9 @@ def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
         return None
     found = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None
     if found is None:
-        raise NotFound("runbook.no_webhook", f"{name[:64]!r} names no remote", hint="see `dwctl remote add`")
+        raise NotFound(
+            "runbook.no_webhook", f"{name[:64]!r} does not refer to a known remote", hint="see `dwctl remote add`"
+        )
     return found
 
 

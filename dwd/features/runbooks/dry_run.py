@@ -45,7 +45,7 @@ class DryRun:
                     entries[task.path] = entry
                     self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
         except TimeoutError:
-            message = f"the dry run got through only {len(entries)} steps in {SECONDS_MAX:.0f} s"
+            message = f"the dry run timed out after {len(entries)} steps ({SECONDS_MAX:.0f} s)"
             raise DeadlineExceeded("runbook.timeout", message, hint="see `dwctl cluster status`") from None
         return list(entries.values()), turn.failure
 
@@ -62,7 +62,7 @@ class DryRun:
             entry = failed(entry, told(error, self._secrets))
         if entry.state is State.FAILED and self._changed:
             why = "" if entry.output is not None else f": {entry.error}"
-            return replace(entry, state=State.UNSURE, error=f"not so yet, which the steps before it may change{why}")
+            return replace(entry, state=State.UNSURE, error=f"would fail now, but earlier steps may change that{why}")
         return entry
 
     async def _pre_flight(self, task: Task, entry: Entry) -> Entry:
@@ -96,5 +96,8 @@ class DryRun:
         ]
         if len(able) >= count:
             return replace(entry, text=f"{entry.text}\n\n{count} of these must approve: {', '.join(able)}")
-        why = f"the run would wait here: {count} must approve as {role}, and {len(able)} can; see `dwctl operator add`"
+        why = (
+            f"the run would wait here: approvals required from role {role}: {count}, eligible operators: "
+            f"{len(able)}; see `dwctl operator add`"
+        )
         return replace(entry, state=State.UNSURE, error=why)

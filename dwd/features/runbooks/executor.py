@@ -65,7 +65,7 @@ V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
 LOOK_SECONDS_MAX = 2.0
-_LATE_CALL = "a runner that only stalled may still make the call, so first stop any node that does not answer"
+_LATE_CALL = "a stalled node may still make the call, so first stop any node that is not responding"
 _log = structlog.get_logger("dwd.dr")
 
 
@@ -90,7 +90,7 @@ class StepExecutor:
         if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
             self._shards_fenced = await fence_shards(self._job, self._context.meta.shards(), seconds=FENCE_SECONDS)
             if not self._shards_fenced:
-                _log.warning("a shard may still take a call of an earlier runner", job=job_name(self._job.id))
+                _log.warning("a shard may still accept a call from an earlier job runner", job=job_name(self._job.id))
 
     async def perform(self, task: Task) -> None:
         """Returns once the step has ended, and that is recorded. Raises Conflict job.fenced."""
@@ -104,9 +104,11 @@ class StepExecutor:
             entry = await self._record(await self._stopped(task, entry))
         elif entry.state is State.RUNNING and not self._repeatable(task):
             caveat = "" if self._shards_fenced and is_fenced(self._context, task.step.verb) else f"; {_LATE_CALL}"
-            entry = await self._record(in_doubt(entry, f"its runner was interrupted{caveat}"))
+            entry = await self._record(in_doubt(entry, f"the job runner was interrupted{caveat}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
-            entry = await self._record(self._retried(entry, "its runner was interrupted, so it may arrive twice"))
+            entry = await self._record(
+                self._retried(entry, "the job runner was interrupted, so the notification may arrive twice")
+            )
         while entry.state in OPEN:
             if entry.state in {State.WAITING, State.DOUBTFUL}:
                 entry = await self._heard(task, entry)
@@ -115,7 +117,7 @@ class StepExecutor:
                 entry = await self._record(self._retried(entry, entry.error))
             else:
                 entry = await self._record(_or_again(task, await self._attempt(task, entry)))
-        _log.info("runbook step ended", job=job_name(self._job.id), step=entry.path, state=entry.state.value)
+        _log.info("runbook step finished", job=job_name(self._job.id), step=entry.path, state=entry.state.value)
 
     async def _attempt(self, task: Task, entry: Entry) -> Entry:
         state = State.DONE
@@ -139,8 +141,8 @@ class StepExecutor:
             forgotten = entry.job and isinstance(error, NotFound)  # control keeps only the latest jobs that are over
             return (in_doubt if forgotten else failed)(entry, told(error, self._secrets))
         except Exception as error:  # noqa: BLE001 - a defect in one step must not keep the run from being undone
-            _log.exception("a runbook step met a defect", job=job_name(self._job.id), step=entry.path)
-            return failed(entry, f"it met a defect: {type(error).__name__}")
+            _log.exception("runbook step failed with an internal error", job=job_name(self._job.id), step=entry.path)
+            return failed(entry, f"internal error: {type(error).__name__}")
         return replace(entry, state=state)
 
     async def _call(self, task: Task, entry: Entry) -> Entry:
@@ -210,13 +212,15 @@ class StepExecutor:
         while not (row := await self._insist(lambda: runbook.get(job, deadline=deadline()))).over:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
             if (late or task.stop) and entry.joined:
-                return failed(entry, f"{job_name(job)} is not over; it goes on, for this run did not start it")
+                return failed(
+                    entry, f"{job_name(job)} has not finished; it keeps running because this run did not start it"
+                )
             if (late or task.stop) and row.state is not JobState.CANCELLING:
                 with suppress(Conflict):  # it has ended meanwhile
                     await self._insist(lambda: runbook.ask(job, JobWish.CANCEL, deadline=deadline()))
             await self._rest(entry)
         if row.state is not JobState.DONE:
-            why = f"failed: {row.error}" if row.error else "took too long" if late else "was cancelled"
+            why = f"failed: {row.error}" if row.error else "timed out" if late else "was cancelled"
             return failed(entry, f"{job_name(job)} {why}")
         result = {"job": job_name(job), "result": row.result}
         return await in_pool(task.judged, replace(entry, text=row.result), result)
@@ -225,7 +229,7 @@ class StepExecutor:
         actor = await self._starter(JOB_KIND)
         message = {"runbook": self._job.arguments["runbook"], "job": job_name(self._job.id), "step": task.path}
         message |= {"by": actor.name, "text": task.text}
-        _log.warning("a runbook notifies", **message)
+        _log.warning("runbook notification", **message)
         if webhook := webhook_of(task, self._webhooks):
             try:
                 await HttpPoster().post(webhook, json.dumps(message).encode())
@@ -242,12 +246,12 @@ class StepExecutor:
                 return found
             after = settled(found)
             if after is None and waiting is State.DOUBTFUL and found.claimed and task.step.idempotent:
-                return replace(found, state=State.RETRYING, error="its script was interrupted")
+                return replace(found, state=State.RETRYING, error="the script was interrupted")
             if waiting is State.DOUBTFUL:
                 return self._stamped(after or found)
             if after is None and self._now() >= until:
                 unknown = found.claimed and not task.step.idempotent
-                after = (in_doubt if unknown else failed)(found, "nobody answered in time")
+                after = (in_doubt if unknown else failed)(found, "timed out waiting for a response")
             return self._stamped(_or_again(task, after or found))
 
         while entry.state is waiting:
@@ -332,7 +336,7 @@ class StepExecutor:
 def _cut_short(entry: Entry) -> Entry:
     """Returns the last record of a cancelled step. A step that completed anyway stays done, so that it is undone."""
     if entry.state in OPEN - {State.RETRYING} and (entry.action is Action.DO or entry.claimed):
-        return replace(entry, state=State.ABANDONED, error="nobody knows whether it took effect")
+        return replace(entry, state=State.ABANDONED, error="it is unknown whether the step took effect")
     return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)
 
 

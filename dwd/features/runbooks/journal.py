@@ -80,8 +80,10 @@ class Journal:
         kept = await self.runs.find(key_of(row.job))
         starter = kept.value.starter if kept else await self._context.admin.identify(row.asked_by)
         if role < starter.role:
-            message = f"{job_name(row.job)} is for the role {starter.role.name.lower()} to pause, resume and cancel"
-            raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
+            message = (
+                f"pausing, resuming or cancelling {job_name(row.job)} requires the role {starter.role.name.lower()}"
+            )
+            raise PermissionDenied("runbook.role", message, hint=f"contact {starter.name}")
 
     async def entries(self, job: JobId) -> list[Entry]:
         """Returns the steps in the order in which they began."""
@@ -92,7 +94,7 @@ class Journal:
 
         def changed(entry: Entry | None) -> Entry:
             if entry is None:
-                message = f"{job_name(job)} has not come to a step {path[:64]!r}"
+                message = f"{job_name(job)} has not reached a step named {path[:64]!r}"
                 raise NotFound("runbook.no_step", message, hint="see `dwctl runbook status`")
             return change(entry)
 

@@ -28,8 +28,8 @@ def shipped() -> Mapping[str, str]:
 def source_of(name: str) -> str:
     """Raises NotFound."""
     if name not in shipped():
-        hint = "`dwctl runbook list` shows them; the name of a file ends in .yaml"
-        raise NotFound("runbook.not_found", f"no runbook {name[:64]!r} is shipped", hint=hint)
+        hint = "run `dwctl runbook list`; to use a file, specify a name that ends in .yaml"
+        raise NotFound("runbook.not_found", f"built-in runbook {name[:64]!r} not found", hint=hint)
     return shipped()[name]
 
 
@@ -40,7 +40,7 @@ async def load(context: RunbookContext, source: str) -> Runbook:
 
 def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
-    places = [f"the value in line {line}" for line in runbook.new_spellings]
+    places = [f"the value on line {line}" for line in runbook.new_spellings]
     booleans = (one.name for one in runbook.parameters if one.type == "boolean" and one.name in kept_texts)
     places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
     if places and context.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:

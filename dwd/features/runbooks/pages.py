@@ -31,7 +31,7 @@ async def _runbook(view: View) -> Values:
     for book in (await view.look("Runbooks/ListRunbooks")).runbooks:
         if book.name == name:
             return {"book": book, "given": _given(view), "field": FIELD}
-    raise NotFound("runbook.not_found", f"no runbook {name[:64]!r} is shipped", hint="see `dwctl runbook list`")
+    raise NotFound("runbook.not_found", f"built-in runbook {name[:64]!r} not found", hint="see `dwctl runbook list`")
 
 
 def _given(view: View) -> dict[str, str]:
@@ -68,14 +68,14 @@ async def _run(view: View) -> Values:
 async def _approve(view: View, form: Arguments) -> Done:
     word = {"step": form["step"], "text": form["text"], "negative": form["action"] == "refuse"}
     step = await view.call("Runbooks/ApproveRunbookStep", job=view.arguments["job"], **word)
-    return Done(message=f"You {'refused' if word['negative'] else 'approved'} the step {step.step}.")
+    return Done(message=f"You {'rejected' if word['negative'] else 'approved'} step {step.step}.")
 
 
 async def _answer(view: View, form: Arguments) -> Done:
     step = await view.call(
         "Runbooks/AnswerRunbookStep", job=view.arguments["job"], step=form["step"], text=form["text"]
     )
-    return Done(message=f"The step {step.step} is answered.")
+    return Done(message=f"You answered step {step.step}.")
 
 
 _RUNS = Part(name="runs", load=_runs)

@@ -44,7 +44,11 @@ class RunbookKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
         if sum(row.kind == JOB_KIND for row in self._context.jobs.live()) >= LIVE_MAX:
-            raise Busy("runbook.live", f"{LIVE_MAX} runbooks are running", hint="see `dwctl runbook history`")
+            raise Busy(
+                "runbook.live",
+                f"at most {LIVE_MAX} runbooks can run at the same time",
+                hint="see `dwctl runbook history`",
+            )
         source = ""
         if "order" in arguments:
             await self._order(arguments)
@@ -52,7 +56,10 @@ class RunbookKind:
             source = source_of(arguments.get("runbook", ""))
             bind(runbook := await load(self._context, source), _parameters(arguments), {})
             require_known_spellings(self._context, runbook, arguments)
-        line = f"runs {arguments['runbook']} with the rights of its starter; `dwctl runbook status` shows the steps"
+        line = (
+            f"run {arguments['runbook']} with the permissions of whoever starts it; see `dwctl runbook status` "
+            "for the steps"
+        )
         return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
 
     async def run(self, job: RunningJob) -> None:
@@ -67,7 +74,7 @@ class RunbookKind:
     async def cancelled(self, job: RunningJob) -> None:
         run = await self._carry_out(job, Mode.CANCEL)
         if run.state == "done":
-            raise Conflict("runbook.over", "the run had ended, so nothing was undone", hint=_see(job))
+            raise Conflict("runbook.over", "the run had already finished, so nothing was undone", hint=_see(job))
         if run.state == "failed":
             raise DwError("runbook.failed", run.outcome, hint=_see(job))
 
@@ -90,7 +97,7 @@ class RunbookKind:
         except DwError as error:
             if error.retryable or error.code == FENCED:
                 raise
-            state, outcome = "failed", f"the run broke off, and was not undone: {error.message}"
+            state, outcome = "failed", f"the run was aborted and not undone: {error.message}"
         run = replace(
             run, state=state, outcome=clipped(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=context.clock.unix_ms()
         )
@@ -102,7 +109,7 @@ class RunbookKind:
         if "order" in job.arguments:
             order = await self._order(job.arguments)
             if order.value.starter.name != row.asked_by:
-                raise PermissionDenied("runbook.not_starter", "the order is somebody else's")
+                raise PermissionDenied("runbook.not_starter", "the run was requested by someone else")
             run, secret = order.value, journal.orders.secret(order)
         else:
             source, secret = job.plan.details.decode(), b""
@@ -120,7 +127,7 @@ class RunbookKind:
     async def _order(self, arguments: Mapping[str, str]) -> Kept[Run]:
         order = await Journal(self._context).orders.find(arguments["order"])
         if order is None or arguments != {"order": order.name, "runbook": order.value.runbook}:
-            raise NotFound("runbook.no_order", "there is no such order", hint="use `dwctl runbook run`")
+            raise NotFound("runbook.no_order", "run request not found", hint="use `dwctl runbook run`")
         return order
 
 
@@ -158,7 +165,7 @@ def _summed_up(turn: Turn, entries: Mapping[str, Entry], mode: Mode) -> tuple[st
     if mode is Mode.RUN and not turn.failure:
         states = [one.state for one in entries.values()]
         return "done", "steps: " + ", ".join(f"{states.count(state)} {state}" for state in State if state in states)
-    said = [turn.failure or "it was cancelled", *([f"steps undone: {turn.undone}"] if turn.undone else [])]
+    said = [turn.failure or "the run was cancelled", *([f"steps undone: {turn.undone}"] if turn.undone else [])]
     said += [f"NOT undone: {trouble}" for trouble in turn.not_undone]
     return "failed" if turn.failure or turn.not_undone else "cancelled", "; ".join(said)
 

@@ -17,13 +17,17 @@ BUILT = "sql.query_service"
 
 SUSPICIOUS = counter(
     "dwd.sql.suspicious",
-    "Queries in which the injection watch found something, by the first technique that it found",
+    "Queries flagged as possible SQL injection, by the first technique detected",
     "{query}",
     labels=("technique",),
     needed_by=Audience.ON_CALL,
 )
 _OPEN = gauge(
-    "dwd.sql.open", "Queries that wait for a slot or run", "{query}", labels=("state",), needed_by=Audience.ON_CALL
+    "dwd.sql.open",
+    "Queries that are running or waiting for a slot",
+    "{query}",
+    labels=("state",),
+    needed_by=Audience.ON_CALL,
 )
 _NONE_OPEN = ((0, {"state": "running"}), (0, {"state": "waiting"}))
 

@@ -30,7 +30,7 @@ async def held(context: UpgradeContext, job: RunningJob) -> Upgrade:
 
 def require_held_by(upgrade: Upgrade, job: int) -> None:
     if upgrade.job != job:
-        message = f"job {job_name(upgrade.job)} has taken the upgrade over"
+        message = f"job {job_name(upgrade.job)} has taken over the upgrade"
         raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
 
 
@@ -51,7 +51,7 @@ async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reaso
 
 def stopped(upgrade: Upgrade) -> DwError:
     what, other = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
-    hint = f"mend that, then `dwctl upgrade resume`; or `dwctl upgrade {other}`"
+    hint = f"fix the cause and run `dwctl upgrade resume`, or run `dwctl upgrade {other}`"
     return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
 
 

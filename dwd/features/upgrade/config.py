@@ -10,10 +10,12 @@ from dwd.runtime.config.sections import Section
 
 
 class Upgrade(Section):
-    """How nodes change their binary, where they have no supervisor. Release 1.0 refuses this section."""
+    """How to upgrade nodes that run without a supervisor. Release 1.0 rejects this section."""
 
     hook: Path | None = Field(
         default=None,
-        description="A program that installs a release on a node and restarts its daemon. It is called with the node's "
-        "name, the release and the node's host. Any node may run an upgrade, so set it on all.",
+        description=(
+            "Program that installs a release on a node and restarts its daemon. Its arguments are the node name, "
+            "the release and the node's host. Any node may run an upgrade, so set this on all nodes."
+        ),
     )

@@ -35,7 +35,7 @@ async def _gather(context: FeatureContext) -> Upgrade | None:
 @check(
     "version-mix",
     "Nodes run different versions",
-    "What the newer version adds stays off until every node has it and the upgrade is finalised.",
+    "The features of the newer version stay disabled until every node runs it and the upgrade is finalized.",
     Source.STATUS,
 )
 def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
@@ -46,8 +46,8 @@ def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
 
 @check(
     "upgrade-left",
-    "An upgrade waits for an operator",
-    "What the new release adds stays off, and no other upgrade can begin.",
+    "An upgrade needs operator action",
+    "The features of the new release stay disabled, and no other upgrade can start.",
     SOURCE,
 )
 def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:

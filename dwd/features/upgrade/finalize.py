@@ -33,7 +33,7 @@ from dwd.meta.core.versions import AUTOMATIC
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 REHEARSE, RAISE, WALK = "rehearse on copies", "raise the active version", "migrate rows"
-NO_CANARY = "none, for the nodes were switched by hand"
+NO_CANARY = "no canary, because the nodes were switched manually"
 PACE = "rows_per_second"
 PACES = range(10, 1_000_001)
 
@@ -60,7 +60,7 @@ class FinalizeKind:
         lowest = min(ledger.version for ledger in (await self._engine.ledgers()).values())
         pending = await self._unfinished()
         if upgrade is None and lowest == target and not pending:
-            message = f"the cluster is finalised at release {series_at(target).name} already"
+            message = f"the cluster is already finalized at release {series_at(target).name}"
             raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
         offline = [one for one in self._engine.offline if active < one.version <= target]
         migrations = [*(one.description for one in pending), *offline]
@@ -71,14 +71,14 @@ class FinalizeKind:
         return JobPlan(
             steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
             lines=(
-                f"raise the active version to {target}, that of release {series_at(target).name}",
+                f"raise the active version to {target} (release {series_at(target).name})",
                 *map(_line, migrations),
-                "earlier daemons can then neither start nor join",
-                *(() if final else ("a rollback can still take this back",)),
+                "daemons of earlier releases can no longer start or join after this",
+                *(() if final else ("a rollback is still possible after this",)),
             ),
             warnings=(
-                *(f"no rollback after this: {reason}" for reason in final),
-                *(("forced: the migrations are not rehearsed first",) if force and rows else ()),
+                *(f"no rollback is possible after this: {reason}" for reason in final),
+                *(("forced: the migrations are not tested on copies first",) if force and rows else ()),
             ),
             estimates=(f"{rows:,} rows, about {format_duration(estimate(rows, pace))}",) if rows else (),
             total=rows,
@@ -89,10 +89,14 @@ class FinalizeKind:
     async def run(self, job: RunningJob) -> None:
         details, pace = from_json(Details, job.plan.details), _pace_of(job.arguments)
         if details.version != self._engine.newest:
-            raise Conflict("job.plan_changed", "a node has changed its release since the plan", hint="look at it anew")
+            raise Conflict(
+                "job.plan_changed",
+                "a node has changed its release since the plan was created",
+                hint="run the command again to review the new plan",
+            )
         if job.step_name == REHEARSE:
             if faults := (await self._engine.rehearse(job, rows_per_second=pace)).faults:
-                hint = "the rehearsal has changed nothing; `dwctl upgrade migrations --dry-run` lists all faults"
+                hint = "the dry run changed nothing; run `dwctl upgrade migrations --dry-run` to list all problems"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
         active, own = await self._await_automatic_versions(job), await self._context.live_job(job.id)
@@ -112,11 +116,11 @@ class FinalizeKind:
 
     async def verify(self, job: RunningJob) -> None:
         if unfinished := await self._unfinished():
-            message = f"{unfinished[0].description} is not finished in every group"
-            raise Conflict(commands.UNFINISHED, message, hint="`dwctl upgrade finalize` goes on with it")
+            message = f"{unfinished[0].description} has not finished in every group"
+            raise Conflict(commands.UNFINISHED, message, hint="run `dwctl upgrade finalize` to continue")
         await self._keep(job, Phase.FINALIZED)
         version = self._engine.newest
-        job.conclude(f"the cluster is finalised at release {series_at(version).name}, with the version {version}")
+        job.conclude(f"the cluster is finalized at release {series_at(version).name} (active version {version})")
 
     async def cancelled(self, job: RunningJob) -> None:
         await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
@@ -138,27 +142,31 @@ class FinalizeKind:
     async def _await_automatic_versions(self, job: RunningJob) -> int:
         """Returns control's version. On the data of 0.1 it is still rising by itself, and cannot record an upgrade."""
         while (active := await self._require_ready()) < AUTOMATIC:
-            await job.report(blocker=f"the active version is {active}, and first rises to {AUTOMATIC} by itself")
+            await job.report(blocker=f"the active version to rise automatically from {active} to {AUTOMATIC}")
             await job.wait(LOOK_SECONDS)
         return active
 
     async def _unfinished(self) -> list[MigrationStatus]:
         statuses = [one for one in await self._engine.survey() if one.state is not State.APPLIED]
         if changed := next((one for one in statuses if one.state is State.CHANGED), None):
-            raise checksum_changed(str(changed.description), "the ledger of a group")
+            raise checksum_changed(str(changed.description), "the migration history of a group")
         return statuses
 
     async def _claim(self, job: RunningJob, number: int) -> None:
         """Makes the upgrade this job's. From then on no rollback begins until the job is over."""
         rolls = [row.job for row in self._context.meta.view.live_jobs() if row.kind == ROLL]
         if rolls and not number and job.step_name == RAISE:
-            message = f"job {job_name(rolls[0])} is about to open an upgrade"
+            message = f"job {job_name(rolls[0])} is about to start an upgrade"
             raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
         seen = await self._open_upgrade()
         if seen is not None and seen.job == job.id:
             return
         if (seen.number if seen else 0) != number:
-            raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
+            raise Conflict(
+                "job.plan_changed",
+                "the state of the upgrade has changed since the plan was created",
+                hint="run the command again to review the new plan",
+            )
         if seen is None:
             return
         if seen.phase is Phase.FINALIZING and await self._context.live_job(seen.job):
@@ -192,21 +200,23 @@ class FinalizeKind:
 def _pace_of(arguments: Mapping[str, str]) -> int:
     pace = parse_number(arguments.get(PACE, str(ROWS_PER_SECOND)))
     if set(arguments) - {PACE} or pace is None or pace not in PACES:
-        raise bad_arguments(f"finalising takes only {PACE}", f"give {PACES[0]} to {PACES[-1]}")
+        raise bad_arguments(f"finalization accepts only a valid {PACE}", f"specify {PACES[0]} to {PACES[-1]}")
     return pace
 
 
 def _line(migration: Description) -> str:
-    return f"{migration}: {migration.kind.value}, of {', '.join(migration.scopes)}"
+    return f"{migration}: {migration.kind.value}, applies to {', '.join(migration.scopes)}"
 
 
 def _require_upgraded(upgrade: Upgrade) -> None:
     if upgrade.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
         message = (
-            f"the upgrade to {upgrade.order.target} has not reached every node: its phase is {upgrade.phase.value!r}"
+            f"the upgrade to {upgrade.order.target} is not complete on every node: its phase is {upgrade.phase.value!r}"
         )
         raise Conflict("upgrade.not_upgraded", message, hint="see `dwctl upgrade status`")
 
 
 def _under_way(job: int) -> Conflict:
-    return Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=f"`dwctl job watch {job_name(job)}`")
+    return Conflict(
+        "upgrade.finalizing", "the upgrade is being finalized", hint=f"see `dwctl job watch {job_name(job)}`"
+    )

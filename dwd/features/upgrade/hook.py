@@ -54,19 +54,19 @@ class HookSwitcher:
         """What the program prints goes to this node's log only, for every operator may read the reason of a failure."""
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
         if not (_PLAIN.fullmatch(node.name) and _PLAIN.fullmatch(host)):
-            hint = "use letters, digits and `._:%-`, or switch that node by hand"
-            raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to give to a hook", hint=hint)
+            hint = "use only letters, digits and `._:%-`, or switch that node manually"
+            raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to pass to a hook", hint=hint)
         try:
             code, said = await self._run(str(self._program), node.name, str(release), host)
         except TimeoutError:
-            raise _failed(f"did not end within {self._seconds:g} s") from None
+            raise _failed(f"timed out after {self._seconds:g} s") from None
         except OSError as error:
             raise _failed(f"cannot be run: {error.strerror}") from None
-        _log.info("the hook has ended", node=node.name, release=str(release), code=code, said=said)
+        _log.info("upgrade hook finished", node=node.name, release=str(release), code=code, said=said)
         if code == os.EX_TEMPFAIL:
-            raise Unavailable("upgrade.hook_busy", "the hook wants to be called again")
+            raise Unavailable("upgrade.hook_busy", "the hook requested a retry")
         if code:
-            raise _failed(f"ended with {code}")
+            raise _failed(f"exited with status {code}")
 
     async def _run(self, *words: str) -> tuple[int, str]:
         """Returns the exit code and the end of the output.
@@ -92,4 +92,4 @@ class HookSwitcher:
 
 
 def _failed(how: str) -> Conflict:
-    return Conflict("upgrade.hook_failed", f"the hook {how}", hint="the log of the node that ran the job says more")
+    return Conflict("upgrade.hook_failed", f"the hook {how}", hint="see the log of the node that ran the job")

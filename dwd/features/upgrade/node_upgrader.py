@@ -52,7 +52,7 @@ Holdup = Callable[[ClusterSnapshot, Sequence[NodeSnapshot], Collection[str]], Aw
 
 _STAGE_SECONDS = metrics.histogram(
     "dwd.upgrade.stage.duration",
-    "Time that a node spent in one stage of changing its release",
+    "Time that a node spent in one stage of an upgrade or rollback",
     "s",
     (1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0),
     labels=("stage",),
@@ -60,7 +60,7 @@ _STAGE_SECONDS = metrics.histogram(
 )
 _NODES = metrics.counter(
     "dwd.upgrade.nodes",
-    "Changes of a node's release that a runner of this node ended, by outcome: done, failed",
+    "Node upgrades and rollbacks finished by jobs running on this node, by outcome: done, failed",
     "{node}",
     labels=("outcome",),
     needed_by=Audience.ON_CALL,
@@ -146,7 +146,7 @@ class NodeUpgrader:
         await announce(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
             noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
-            await self._job.report(blocker=f"leaderships and clients leave {first_few(names)}")
+            await self._job.report(blocker=f"leaders and clients to move off {first_few(names)}")
             await self._context.cluster.hand_over(self._job, going)
             await self._job.wait(max(0.0, noticed - self._clock.monotonic()))
         return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
@@ -167,7 +167,7 @@ class NodeUpgrader:
         if not blocker:
             return await self._go_on(passage, snapshot), ""
         if now - waiting.since > PATIENCE_SECONDS:
-            return await self.fail(passage, f"after {format_duration(PATIENCE_SECONDS)}, {blocker}"), ""
+            return await self.fail(passage, f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}"), ""
         return passage, blocker
 
     async def _switch(
@@ -189,17 +189,20 @@ class NodeUpgrader:
             try:
                 await self._switcher.switch(node.row, Release.parse(self.release))
             except DwError as error:
-                return f"{node.name} cannot be switched: {error.message}", not error.retryable
+                return f"cannot switch {node.name}: {error.message}", not error.retryable
             waiting.ordered = True
-        return f"{node.name} does not run {self.release} yet", False
+        return f"{node.name} is not running {self.release} yet", False
 
     async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
         """Returns as `_switch` does. The request waits for the next poll, since a node may fail during this write."""
         if passage.tries >= HOOK_TRIES_MAX:
-            return f"{passage.tries} runners have ended before it was switched; does the hook stop its caller?", True
+            return (
+                f"the job was interrupted {passage.tries} times before the switch; check whether the hook stops "
+                "its caller"
+            ), True
         await self._note(replace(passage, tries=passage.tries + 1))
         waiting.counted = True
-        return f"the hook has yet to switch {passage.node}", False
+        return f"the hook has not switched {passage.node} yet", False
 
     def _unverified(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:
@@ -256,7 +259,7 @@ def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
     if installation is None or passage.switched_unix_ms in {None, installation.switched_unix_ms}:
         return ""
     if str(installation.active) != passage.release:
-        return installation.went_back or f"somebody has switched it to {installation.active}"
+        return installation.went_back or f"it was switched to {installation.active} outside this upgrade"
     return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""
 
 
@@ -267,7 +270,7 @@ def _entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | Non
 async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
     """The only node of a cluster has nobody to fail over to."""
     topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
-    notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"it changes to {release}", asked_ms=now_ms)
+    notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"switching to {release}", asked_ms=now_ms)
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
         others = {node for node, one in absences(topology, kind).items() if one.notice.by != BY and one.holds(now_ms)}
         for node in nodes:

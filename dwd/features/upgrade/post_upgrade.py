@@ -91,9 +91,11 @@ class PostUpgradeWorker:
             return
         installation = await switcher.look(row)
         if installation is None and straggler.tries >= TRIES_MAX:
-            _log.error("this node is left on its release: its hook has not taken it back", tries=straggler.tries)
+            _log.error(
+                "the hook did not roll back this node, so it stays on its current release", tries=straggler.tries
+            )
         elif installation is None or straggler.switched_unix_ms in {None, installation.switched_unix_ms}:
-            _log.info("this node is the last of a rollback", release=upgrade.source)
+            _log.info("this node is the last to be rolled back", release=upgrade.source)
             if installation is None:
                 await self._order_counted(upgrade, straggler, row)
             else:

@@ -150,7 +150,7 @@ async def _site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspec
 
 async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
     """Asks again for as long as the release is being fetched, and then says what was still in the way."""
-    silence = "it gave no answer"
+    silence = "no response"
     with suppress(TimeoutError):
         async with asyncio.timeout(EXAMINE_SECONDS):
             while True:
@@ -169,7 +169,7 @@ async def _within(seconds: float, judging: Awaitable[list[PreflightResult]], *ju
         async with asyncio.timeout(seconds):
             return await judging
     except TimeoutError:
-        why = f"no answer within {seconds:.0f} s"
+        why = f"no response within {seconds:.0f} s"
     except DwError as error:
         why = error.message
     return [checks.unknown(check, why) for check in judged]

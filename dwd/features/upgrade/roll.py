@@ -74,7 +74,7 @@ class RollKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if force:
-            raise bad_arguments("an upgrade cannot be forced", "each check that may fail has its own waiver: `--waive`")
+            raise bad_arguments("an upgrade cannot be forced", "skip individual checks with `--waive`")
         if RESUME in arguments:
             return await self._plan_resume(arguments)
         spec = parse_spec(arguments, method=self._context.method)
@@ -111,7 +111,7 @@ class RollKind:
     async def verify(self, job: RunningJob) -> None:
         """The last step has seen every node arrive. It is not done again, for a finalisation may have begun."""
         upgrade = await self._store.require_newest()
-        then = "" if upgrade.is_patch else "; the way back is open until `dwctl upgrade finalize`"
+        then = "" if upgrade.is_patch else "; rollback stays possible until `dwctl upgrade finalize`"
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -170,13 +170,20 @@ class RollKind:
         """
         finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
-            message = "the cluster is being finalised" if finalizing else "the cluster was finalised since the plan"
+            message = (
+                "the cluster is being finalized"
+                if finalizing
+                else "the cluster was finalized after the plan was created"
+            )
             raise Conflict("job.plan_changed", message, hint="see `dwctl upgrade status`")
 
     async def _plan_resume(self, arguments: Mapping[str, str]) -> JobPlan:
         upgrade = await self._store.require_newest()
         if dict(arguments) != {RESUME: str(upgrade.number)}:
-            raise bad_arguments("only the newest upgrade is resumed, as it was ordered", "use `dwctl upgrade resume`")
+            raise bad_arguments(
+                "only the latest upgrade can be resumed, and only with its original options",
+                "use `dwctl upgrade resume`",
+            )
         snapshot = await self._context.cluster.snapshot()
         # A node may have joined with the old release, or have been taken back by its supervisor, since the last wave.
         left_behind = upgrade.phase is Phase.UPGRADED and any(
@@ -184,7 +191,7 @@ class RollKind:
         )
         halted = left_behind or upgrade.phase in {Phase.STOPPED, *abort.WORKING}
         if not halted or upgrade.going_back or await self._context.live_job(upgrade.job):
-            message = f"the upgrade to {upgrade.order.target} has not stopped on its way there"
+            message = f"the upgrade to {upgrade.order.target} is not stopped, so it cannot be resumed"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
         return self._plan(upgrade, snapshot, ())
 
@@ -203,7 +210,7 @@ class RollKind:
             steps=STEPS,
             lines=_lines(upgrade, len(snapshot.nodes)),
             warnings=warnings,
-            estimates=(f"after the canary, as leaderships lie now: {listed}",) if shown else (),
+            estimates=(f"order after the canary, based on the current leaders: {listed}",) if shown else (),
             total=len(snapshot.nodes),
             unit="nodes",
             details=to_json(upgrade),
@@ -213,44 +220,48 @@ class RollKind:
         """The pre-flight would block this too. But an upgrade of regions has to tell it from a blocker."""
         finalized = Release.parse(spec.target).series == self._series().name
         if finalized and all(one.release == spec.target for one in snapshot.nodes.values()):
-            raise Conflict(NOTHING_TO_DO, f"every node runs {spec.target} already", hint="see `dwctl node list`")
+            raise Conflict(NOTHING_TO_DO, f"every node already runs {spec.target}", hint="see `dwctl node list`")
 
     async def _source(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
         running = Counter(one.release for one in snapshot.nodes.values() if one.release not in {"", spec.target})
         if len(running) > 1:
-            message = f"the nodes run {first_few(sorted(running))}, so there is no one release to go back to"
-            raise Conflict("upgrade.mixed", message, hint="bring them to one release first: `dwd slot activate`")
+            message = f"the nodes run {first_few(sorted(running))}, so there is no single release to roll back to"
+            raise Conflict("upgrade.mixed", message, hint="switch them to one release first with `dwd slot activate`")
         if running:
             return next(iter(running))
         series = self._series().name
         if Release.parse(spec.target).series == series:
-            message = f"no node that answers runs another release than {spec.target}"
-            raise Conflict("job.plan_changed", message, hint="see `dwctl node list`, then try again")
+            message = f"no reachable node runs a release other than {spec.target}"
+            raise Conflict("job.plan_changed", message, hint="check `dwctl node list`, then try again")
         return await self._context.last_release(series, spec.method)
 
 
 def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
     spec = upgrade.order
-    failing = "stops the upgrade" if spec.on_failure is OnFailure.STOP else "takes every node back"
+    failing = "stops the upgrade" if spec.on_failure is OnFailure.STOP else "rolls back every node"
     if upgrade.is_patch:
-        ending = "a patch needs no finalising"
+        ending = "a patch release does not need to be finalized"
     elif spec.auto_finalize_seconds is None:
-        ending = "the way back stays open until `dwctl upgrade finalize`"
+        ending = "rollback stays possible until `dwctl upgrade finalize`"
     else:
-        ending = f"the upgrade is finalised by itself {format_duration(spec.auto_finalize_seconds)} after the last node"
+        ending = (
+            f"the upgrade is finalized automatically {format_duration(spec.auto_finalize_seconds)} after the last node"
+        )
     following = "one by one" if spec.method is Method.KUBERNETES else "zone by zone"
-    soak = f"is watched for {format_duration(spec.soak_seconds)}, and goes back if it fails"
+    soak = f"is monitored for {format_duration(spec.soak_seconds)} and is rolled back if it fails"
     return (
-        f"{counted(nodes, 'node')} from {upgrade.source} to {spec.target}, by {spec.method}",
+        f"upgrade {counted(nodes, 'node')} from {upgrade.source} to {spec.target}, using {spec.method}",
         upgrade.soaked or f"the canary {upgrade.canary} {soak}",
-        f"the others follow {following}; a node that fails, or an SLO that burns, {failing}",
+        f"the other nodes follow {following}; a node failure or SLO burn {failing}",
         ending,
     )
 
 
 def _went_back(upgrade: Upgrade) -> DwError:
     message = f"the upgrade to {upgrade.order.target} was rolled back: {upgrade.reason}"
-    return Conflict("upgrade.rolled_back", message, hint=f"the cluster serves on {upgrade.source}; see the node's log")
+    return Conflict(
+        "upgrade.rolled_back", message, hint=f"the cluster keeps serving on {upgrade.source}; see the node's log"
+    )
 
 
 @frozen
@@ -275,7 +286,7 @@ class Soak:
         if fault := await self._first_fault():
             return SoakResult(passed=False, text=fault)
         if self._watch.seconds < STEP:
-            return SoakResult(passed=True, text=f"{self._canary} was watched too briefly to judge how it serves")
+            return SoakResult(passed=True, text=f"{self._canary} was monitored too briefly to evaluate its requests")
         served = await self._cluster.served(self._window())
         return SoakResult(passed=True, text=evidence(served, self._canary, self._watch))
 
@@ -293,17 +304,17 @@ class Soak:
                 heard_at, left = now, self._seconds - self._watch.seconds
                 if (fault := leak(self._watch) or await self._clients_suffer(last=left <= 0)) or left <= 0:
                     return fault
-                blocker = f"{self._canary} is watched for another {format_duration(round(left))}"
+                blocker = f"{self._canary} is being monitored for another {format_duration(round(left))}"
                 await self._job.report(blocker=blocker, cursor=to_json(self._watch), flush=self._watch.looks == 1)
             elif now - heard_at > SILENCE_SECONDS:
-                return f"it has not answered for {format_duration(SILENCE_SECONDS)}"
+                return f"it has not responded for {format_duration(SILENCE_SECONDS)}"
             await self._job.wait(max(LOOK_SECONDS, poll_seconds(snapshot, 0)))
 
     def _unsound(self, node: NodeSnapshot, now_ms: int) -> str:
         if node.release != self._upgrade.order.target:
-            return f"it runs {node.release} again"
+            return f"it is running {node.release} again"
         if restarted(self._watch, node.uptime_seconds, now_ms):
-            return f"its daemon ended after {format_duration(round(self._watch.uptime_seconds))}"
+            return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
         return next(iter(node.faults), "")
 
     async def _clients_suffer(self, *, last: bool) -> str:

@@ -34,7 +34,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
-FINALIZED = "(finalised at dwd "
+FINALIZED = "(finalised at dwd "  # stored text
 """Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
 
 
@@ -53,7 +53,9 @@ class RollbackKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments:
-            raise bad_arguments("a rollback takes no arguments", "it goes back on the newest upgrade")
+            raise bad_arguments(
+                "a rollback takes no arguments", "omit the arguments; a rollback always reverts the latest upgrade"
+            )
         upgrade = await self._store.require_newest()
         _require_not_back(upgrade)
         _require_neighbours(upgrade)
@@ -63,15 +65,20 @@ class RollbackKind:
         await self._require_installed(upgrade)
         if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
             await self._require_known_settings(upgrade)
-        last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
+        last = f"{upgrade.source} cannot run this job, so the last node is switched after the job finishes"
         return JobPlan(
             steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
             lines=(
-                f"every node from {upgrade.order.target} back to {upgrade.source}; what was written meanwhile stays",
+                (
+                    f"roll back every node from {upgrade.order.target} to {upgrade.source}; data written since "
+                    "the upgrade is kept"
+                ),
                 *lowering,
                 *((last,) if Release.parse(upgrade.source) < FIRST_RUNNER else ()),
             ),
-            warnings=("forced: nodes leave although writes may fail, and nobody waits for repair",) if force else (),
+            warnings=("forced: nodes restart even if writes may fail, and without waiting for repair",)
+            if force
+            else (),
             total=len(self._context.meta.view.topology().nodes),
             unit="nodes",
             details=to_json(Details(number=upgrade.number, lowers=lowers, forced=force)),
@@ -95,7 +102,9 @@ class RollbackKind:
         if upgrade.straggler is None:
             job.conclude(f"every node runs {upgrade.source} again")
         else:
-            job.conclude(f"{upgrade.straggler.node} now changes to {upgrade.source}, as all other nodes have")
+            job.conclude(
+                f"{upgrade.straggler.node} is now switching to {upgrade.source}; all other nodes already run it"
+            )
 
     async def cancelled(self, job: RunningJob) -> None:
         await abort.cancelled(self._context, job)
@@ -114,8 +123,12 @@ class RollbackKind:
         def change(old: Upgrade) -> Upgrade:
             _require_not_back(old)
             if old.job != seen.job or is_raised(old) != details.lowers:
-                raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
-            reason = f"{own.asked_by if own else 'an operator'} asked for it"
+                raise Conflict(
+                    "job.plan_changed",
+                    "the state of the upgrade has changed since the plan was created",
+                    hint="run the command again to review the new plan",
+                )
+            reason = f"requested by {own.asked_by if own else 'an operator'}"
             return replace(
                 old, phase=Phase.ROLLING_BACK, job=job.id, going_back=True, lowering=details.lowers, reason=reason
             )
@@ -129,16 +142,19 @@ class RollbackKind:
         """
         nodes, known = (await self._context.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
         if others := sorted(name for name, one in nodes.items() if one.release not in known):
-            message = f"the upgrade was to {upgrade.order.target}, and {first_few(others)} changed its release since"
-            hint = f"bring every node to {upgrade.order.target} first: `dwd slot activate`"
+            message = (
+                f"the upgrade was to {upgrade.order.target}, but {first_few(others)} switched to another release "
+                "since then"
+            )
+            hint = f"switch every node to {upgrade.order.target} first with `dwd slot activate`"
             raise SafetyRefused("upgrade.overtaken", message, hint=hint)
         return await self._way_back.way_back(_version(upgrade.source))
 
     async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
         row = await self._context.live_job(upgrade.job)
         if row is not None and row.kind == FINALIZE:
-            hint = f"wait for it, or cancel it: `dwctl job watch {job_name(row.job)}`"
-            raise Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=hint)
+            hint = f"wait for it with `dwctl job watch {job_name(row.job)}`, or cancel it"
+            raise Conflict("upgrade.finalizing", "the upgrade is being finalized", hint=hint)
 
     async def _require_installed(self, upgrade: Upgrade) -> None:
         """Nobody should learn after half the nodes that a slot was pruned, or after lowering that there are none."""
@@ -154,12 +170,14 @@ class RollbackKind:
 
         await for_each_concurrent(self._context.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
         if not has_it:
-            hint = "run the nodes by `dwd slot run` (`dwctl help install-a-release-in-a-slot`)"
-            raise SafetyRefused("upgrade.no_supervisor", "no supervisor answers, so no node can go back", hint=hint)
-        if lacking := [name for name, has in has_it.items() if not has]:
-            hint = "install it there: `dwd slot install`"
+            hint = "start the nodes with `dwd slot run` (see `dwctl help install-a-release-in-a-slot`)"
             raise SafetyRefused(
-                "upgrade.not_installed", f"{upgrade.source} is not on {first_few(sorted(lacking))}", hint=hint
+                "upgrade.no_supervisor", "no supervisor is responding, so no node can be rolled back", hint=hint
+            )
+        if lacking := [name for name, has in has_it.items() if not has]:
+            hint = "run `dwd slot install` there"
+            raise SafetyRefused(
+                "upgrade.not_installed", f"{upgrade.source} is not installed on {first_few(sorted(lacking))}", hint=hint
             )
 
     async def _require_known_settings(self, upgrade: Upgrade) -> None:
@@ -170,7 +188,7 @@ class RollbackKind:
         for site in await inspect_nodes(rows, source, self._context.switcher(Method.SLOTS), fetches=False):
             found = site.fitness.faults if site.fitness else ()
             if faults := [one for one in found if FINALIZED not in one]:
-                hint = "fix dwd.toml there; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
+                hint = "fix dwd.toml on that node; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
                 raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
 
 
@@ -184,15 +202,17 @@ async def _cancel(job: RunningJob, other: JobId) -> None:
 
 def _require_not_back(upgrade: Upgrade) -> None:
     if upgrade.phase is Phase.ROLLED_BACK:
-        message = f"the upgrade to {upgrade.order.target} was rolled back already"
-        hint = "see `dwctl upgrade history`; nodes that were switched by hand since also go back by hand"
+        message = f"the upgrade to {upgrade.order.target} was already rolled back"
+        hint = (
+            "see `dwctl upgrade history`; nodes that were switched manually since then must be switched back manually"
+        )
         raise Conflict("upgrade.back_already", message, hint=hint)
 
 
 def _require_neighbours(upgrade: Upgrade) -> None:
     """Nodes go back one by one, so both releases would run side by side."""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
-        message = f"the upgrade skipped a series, and {upgrade.source} cannot run beside {upgrade.order.target}"
+        message = f"the upgrade skipped a series, and {upgrade.source} cannot run alongside {upgrade.order.target}"
         hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
         raise SafetyRefused("release.skipped", message, hint=hint)
 

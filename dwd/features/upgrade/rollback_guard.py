@@ -36,7 +36,7 @@ class RollbackGuard:
             hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
             raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
         revoked = self.dr.meta.view.has_records(REVOKED_LINKS)
-        return (*lines, "shared links that were revoked work again until they expire") if revoked else lines
+        return (*lines, "revoked shared links become valid again until they expire") if revoked else lines
 
     async def go_back(self, job: RunningJob, version: int) -> None:
         await self.way_back(version)
@@ -49,7 +49,7 @@ class RollbackGuard:
     async def _unreadable(self) -> AsyncIterator[str]:
         async for key in self.dr.records(KEY_KIND, BootstrapState).each():
             if key.value.former:
-                yield "the audit trail has a rotated key"
+                yield "the audit log has a rotated key"
         async for vault in self.dr.records(VAULT_KIND, ArchiveState).each():
             if vault.value.branches:
-                yield "the sealed audit trail has a new folder since a recovery or a restart"
+                yield "the audit log archive has a new directory after a recovery or restart"

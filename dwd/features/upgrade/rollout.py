@@ -80,7 +80,9 @@ class Rollout:
             if not blocker:
                 await self._upgrader.begin(wave, short=0 if self._redundant else snapshot.short or 0)
             elif (waited := self._context.clock.monotonic() - free_at) > PATIENCE_SECONDS:
-                return RolloutFailure(reason=f"after {format_duration(PATIENCE_SECONDS)}, {blocker}", ours=False)
+                return RolloutFailure(
+                    reason=f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}", ours=False
+                )
             else:
                 await self._job.report(blocker=blocker)
                 await self._job.wait(poll_seconds(snapshot, waited))
@@ -111,7 +113,7 @@ class Rollout:
             runs = snapshot.nodes[name].release
             is_again = runs == self._upgrade.source and one.job != self._job.id  # resuming asks for another try
             if one.stage is Stage.DONE and runs not in {"", one.release} and not is_again:
-                return await self.fail(name, f"it runs {runs} again")
+                return await self.fail(name, f"it is running {runs} again")
         burning = breach(await self._cluster.burns(self._upgrade.judged_since))
         return RolloutFailure(reason=burning) if burning else None
 
@@ -156,10 +158,10 @@ class Rollout:
                 why = await self._objection(wave, forced=self._forced or not why or await self._has_failed(names))
             else:  # the operator has accepted what one restart costs, but not what two at once do
                 silent = [name for name in snapshot.silent() if name not in names]
-                why = f"no answer from {first_few(silent)}" if silent and not self._forced else ""
+                why = f"no response from {first_few(silent)}" if silent and not self._forced else ""
                 if Check.QUORUM not in self._upgrade.order.waived:
                     why = why or no_quorum(snapshot, names)
-        return why and f"{first_few(sorted(names))} cannot leave: {why}"
+        return why and f"cannot restart {first_few(sorted(names))}: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
         """Detects a failed node, so that the rollout does not wait for a repair which that node blocks."""

@@ -41,7 +41,7 @@ class UpgradeService:
         """Pauses the job. A switch that was already requested still completes. Raises Conflict if no job runs."""
         if (row := await self.job()) is None:
             upgrade = await self.store.require_newest()
-            message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
+            message = f"there is no running job to pause: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
         return await self._jobs.ask(row.job, JobWish.PAUSE, deadline=self._context.deadline())
 

@@ -25,12 +25,12 @@ from dwd.meta.records import RecordBackend, RecordCopy, Records, numbered, until
 UPGRADES, PASSAGES = "upgrade.run", "upgrade.node"
 KEPT_MAX = 20
 _TOLD = {
-    Phase.CANARY: "tries {canary} first",
-    Phase.ROLLING: "goes from node to node",
+    Phase.CANARY: "is testing the canary {canary}",
+    Phase.ROLLING: "is rolling out",
     Phase.STOPPED: "has stopped: {reason}",
-    Phase.UPGRADED: "has reached every node",
-    Phase.FINALIZING: "is being finalised",
-    Phase.FINALIZED: "is finalised",
+    Phase.UPGRADED: "is complete on every node",
+    Phase.FINALIZING: "is being finalized",
+    Phase.FINALIZED: "is finalized",
     Phase.ROLLING_BACK: "is being rolled back: {reason}",
     Phase.ROLLED_BACK: "was rolled back",
 }
@@ -55,7 +55,11 @@ class UpgradeStore:
     async def require_newest(self) -> Upgrade:
         """Raises NotFound where the cluster was never upgraded."""
         if (upgrade := await self.newest()) is None:
-            raise NotFound("upgrade.none", "no upgrade was started here", hint="`dwctl upgrade plan RELEASE` shows one")
+            raise NotFound(
+                "upgrade.none",
+                "no upgrade has been started in this cluster",
+                hint="run `dwctl upgrade plan RELEASE` to plan one",
+            )
         return upgrade
 
     async def passages(self, number: int) -> list[NodeUpgrade]:
@@ -94,7 +98,9 @@ class UpgradeStore:
         async def attempt() -> Upgrade:
             every = [kept async for kept in self._upgrades.each()]
             if not every or every[-1].value.number != number:
-                raise Conflict("upgrade.superseded", f"upgrade {number} is over", hint="see `dwctl upgrade history`")
+                raise Conflict(
+                    "upgrade.superseded", f"upgrade {number} has already ended", hint="see `dwctl upgrade history`"
+                )
             old, event = every[-1], None
             new = change(old.value)
             if new.phase is not old.value.phase:
@@ -120,8 +126,10 @@ def require_closed(upgrade: Upgrade | None) -> None:
         return
     began = f"{upgrade.by} started an upgrade to {upgrade.order.target} at {format_time(upgrade.started_unix_ms)}"
     way_out = {Phase.UPGRADED: "finalize", Phase.STOPPED: "resume"}.get(upgrade.phase)
-    hint = f"`dwctl upgrade {way_out}` or `dwctl upgrade rollback` ends it" if way_out else "see `dwctl upgrade status`"
-    raise Conflict("upgrade.under_way", f"{began}, and its phase is {upgrade.phase.value!r}", hint=hint)
+    hint = (
+        f"run `dwctl upgrade {way_out}` or `dwctl upgrade rollback` first" if way_out else "see `dwctl upgrade status`"
+    )
+    raise Conflict("upgrade.under_way", f"{began}, which is in phase {upgrade.phase.value!r}", hint=hint)
 
 
 def _in_order(passages: list[NodeUpgrade]) -> list[NodeUpgrade]:
@@ -146,7 +154,9 @@ def _refusal_event(upgrade: Upgrade) -> RecordEvent:
     about = subjects.upgrade(upgrade.number)
     return RecordEvent(
         kind="upgrade.finalize_refused",
-        text=f"The upgrade to {upgrade.order.target} cannot be finalised by itself: {upgrade.auto_finalize_refusal}",
+        text=(
+            f"The upgrade to {upgrade.order.target} cannot be finalized automatically: {upgrade.auto_finalize_refusal}"
+        ),
         about=(about,),
         severity=Severity.WARNING,
         key=f"{about}/finalize_refused/{upgrade.phase_unix_ms}",
@@ -157,7 +167,7 @@ def _node_event(number: int, passage: NodeUpgrade) -> RecordEvent | None:
     if passage.under_way:
         return None
     failed, about = passage.stage is Stage.FAILED, subjects.upgrade(number)
-    outcome = f"failed on its way to {passage.release}: {passage.reason}" if failed else f"runs {passage.release}"
+    outcome = f"failed to switch to {passage.release}: {passage.reason}" if failed else f"runs {passage.release}"
     return RecordEvent(
         kind="upgrade.node_failed" if failed else "upgrade.node_switched",
         text=f"{passage.node} {outcome}",

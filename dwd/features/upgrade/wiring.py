@@ -62,7 +62,7 @@ async def check_rollback(context: FeatureContext, role: Role) -> None:
     if role not in job_roles(FINALIZE):
         upgrade = await UpgradeStore(context.meta, context.clock).newest()
         if upgrade is not None and is_raised(upgrade):
-            raise denied(role, "may not roll back an upgrade that was finalised", job_roles(FINALIZE))
+            raise denied(role, "is not allowed to roll back a finalized upgrade", job_roles(FINALIZE))
 
 
 @per_node
@@ -107,8 +107,10 @@ def _upgrade_context(context: FeatureContext) -> UpgradeContext:
 
     def switcher(method: Method) -> Switcher:
         if method not in switchers:
-            message = f"node {context.node_name} is not set up for the method {method.value!r}"
-            raise InvalidArgument("upgrade.no_method", message, hint="any node may run the job: set it up on all")
+            message = f"node {context.node_name} is not configured for method {method.value!r}"
+            raise InvalidArgument(
+                "upgrade.no_method", message, hint="configure the method on all nodes, because any node may run the job"
+            )
         return switchers[method]
 
     return UpgradeContext(

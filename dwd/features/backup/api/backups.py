@@ -35,7 +35,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         wanted = _settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
-            raise InvalidArgument("backup.no_repo", "a policy needs a repository", hint="name one with --repo")
+            raise InvalidArgument("backup.no_repo", "a backup policy requires a repository", hint="pass --repo")
         timetable = Timetable(cron=wanted.schedule, zone=wanted.zone, window_seconds=wanted.window_seconds)
         policy = _policy(wanted)
         await set_policy(dr, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))

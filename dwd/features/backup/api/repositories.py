@@ -66,7 +66,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             repository = await open_named(self._dr, request.name)
         except DwError as error:
             info = await self._info(request.name)
-            info.alarms.append(f"{request.name} cannot be opened: {error.message}")
+            info.alarms.append(f"cannot open {request.name}: {error.message}")
             return info
         return await self._info(request.name, repository)
 
@@ -128,7 +128,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             except DwError as error:
                 if not error.retryable:
                     raise InvalidArgument(error.code, f"on {row.name}: {error.message}", hint=error.hint) from error
-                _log.warning("a node was not asked whether it sees a repository", peer=row.name, location=location)
+                _log.warning("could not check whether a node can access a repository", peer=row.name, location=location)
 
         await for_each_concurrent(
             [row for row in context.meta.view.topology().nodes if row.node != context.node], ask, at_once=16
@@ -168,7 +168,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             for one in config.recipients:
                 (info.escrows if one.escrow else info.recipients).append(one.recipient)
             if not repo.read_only and config.owner != self._context.cluster:
-                info.alarms.append(f"cluster {config.owner} has taken {name} over")
+                info.alarms.append(f"cluster {config.owner} has taken over {name}")
         return info
 
 

@@ -129,7 +129,7 @@ class Archiver:
             blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
         if (trouble, blocked) != (track.trouble, track.archiver_blocked):
             if trouble:
-                _log.warning("the archiver cannot ship", policy=name, reason=trouble)
+                _log.warning("archiver cannot write to the repository", policy=name, reason=trouble)
             try:
                 if full and not track.archiver_blocked:
                     await start_prune(self._dr, policy.repo)
@@ -137,7 +137,7 @@ class Archiver:
                     name, lambda old: replace(old or PolicyCursor(), trouble=trouble, archiver_blocked=blocked)
                 )
             except DwError as error:
-                _log.info("the archiver's state was not recorded", policy=name, reason=error.message)
+                _log.info("could not record the archiver's state", policy=name, reason=error.message)
 
     async def _ship(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
         if state.shipper is None or state.shipper.serves != (policy, track.archive):
@@ -196,9 +196,9 @@ class Shipper:
         self._hold, rows = await hold_of(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
         if not is_current(self._dr, self._policy, self._track.source):
-            reason = "the repository, the scope or the map of shards changed"
+            reason = "the repository, scope or shard map changed"
         elif not self._hold.is_whole(rows):
-            reason = "more changes waited than the hold may keep"
+            reason = "pending changes exceeded the policy's --hold-bytes"
         elif (
             not any(row.newest for row in rows.values())
             and since >= wanted

@@ -40,9 +40,7 @@ ABSENCE_SECONDS = 300.0
 AGAIN_SECONDS = 1.0
 _EXTENT = struct.Struct(">III")
 
-_COPIED = counter(
-    "dwd.backup.copied", "Bytes of blocks that were read for repositories", "By", needed_by=Audience.PLANNERS
-)
+_COPIED = counter("dwd.backup.copied", "Bytes of block data read for backups", "By", needed_by=Audience.PLANNERS)
 
 
 class Copier:
@@ -69,7 +67,7 @@ class Copier:
                 whole = tuple(filter(None, blocks)) if all(blocks) else ()
                 after = SavedVersion(name=name, content=content, versioned=image.versioned, inline=inline, blocks=whole)
                 if after.unsaved:
-                    _log.error("a version cannot be read for a backup", bucket=name.bucket, key=name.key)
+                    _log.error("cannot read an object version for backup", bucket=name.bucket, key=name.key)
             changes.append(SavedChange(stamp=image.stamp, name=name, after=after))
         await self._pace.spend(sum(len(image.inline or b"") for image in images))
         return changes
@@ -89,7 +87,7 @@ class Copier:
             try:
                 page = await self._dr.meta.read(query, deadline=self._dr.deadline())
             except NotFound as error:
-                raise history_lost(f"the hold has let go of {image.bucket}/{image.key}") from error
+                raise history_lost(f"the changelog no longer retains {image.bucket}/{image.key}") from error
             if not page.blocks:
                 return [None]
             blocks += await self._copy(page.blocks)
@@ -153,7 +151,7 @@ class Copier:
         query = FindBlocks(blocks=(owned.stored.block,))
         found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._dr.deadline())
         if not found.blocks:
-            raise Unavailable("backup.moved", "a block was stored anew while it was copied", hint="try again")
+            raise Unavailable("backup.moved", "a block was rewritten while it was being copied", hint="try again")
         return replace(placed, owned=found.blocks[0])
 
 

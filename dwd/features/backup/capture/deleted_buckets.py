@@ -36,8 +36,8 @@ async def keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     if len(meta.view.records(f"{KIND}/")) >= KEYS_MAX and await sweep_keys(dr) >= KEYS_MAX:
         raise Unavailable(
             "backup.deleted_keys",
-            f"a continuous backup has yet to archive {KEYS_MAX:,} deleted buckets; `dwctl backup status` says why",
-            hint="try again once it has caught up; or run a backup of its policy, or remove the policy",
+            f"continuous backup has a backlog of {KEYS_MAX:,} deleted buckets to archive; see `dwctl backup status`",
+            hint="retry after it catches up, run a backup of the policy, or remove the policy",
         )
     await deleted_keys(dr).keep(row, max(one.newest for one in holds))
 

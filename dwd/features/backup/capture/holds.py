@@ -46,7 +46,9 @@ def hold_origin(hold: str) -> tuple[str, JobId]:
 
 def history_lost(reason: str) -> Conflict:
     """Returns the error after which only a new backup helps."""
-    return Conflict(HISTORY_LOST, reason, hint="run the backup again; if this stays, raise the policy's --hold-bytes")
+    return Conflict(
+        HISTORY_LOST, reason, hint="run the backup again; if the error persists, increase the policy's --hold-bytes"
+    )
 
 
 @frozen(kw_only=False)
@@ -84,8 +86,8 @@ class Hold:
             if (least := min(stamps.values())) < cut:
                 skew = (stamp_ms(cut) - stamp_ms(least) + 1) / 1000
                 if skew > SKEW_SECONDS_MAX or self.dr.clock.monotonic() > deadline:
-                    message = f"the clocks of the shards are {skew:.1f} s apart"
-                    raise Unavailable("backup.clocks", message, hint="set the clocks of the nodes right")
+                    message = f"shard clocks differ by {skew:.1f} s"
+                    raise Unavailable("backup.clocks", message, hint="synchronize the node clocks")
                 await asyncio.sleep(skew)
         return cut
 
@@ -132,7 +134,7 @@ class Hold:
             if error.code == "meta.foreign_blocks":
                 rows = await self.rows()
                 if not self.is_whole(rows) or any(row.since > query.after for row in rows.values()):
-                    raise history_lost(f"the hold {self.name} no longer has all changes") from error
+                    raise history_lost(f"changelog hold {self.name} no longer retains all changes") from error
             raise
 
 

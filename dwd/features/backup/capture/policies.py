@@ -30,8 +30,8 @@ async def require_policy(dr: DrContext, name: str) -> Policy:
     """Returns a policy. Raises NotFound."""
     kept = await policies(dr).find(name)
     if kept is None:
-        hint = "`dwctl backup policy list` shows them"
-        raise NotFound("backup.no_such_policy", f"there is no backup policy {name[:64]!r}", hint=hint)
+        hint = "run `dwctl backup policy list`"
+        raise NotFound("backup.no_such_policy", f"backup policy {name[:64]!r} not found", hint=hint)
     return kept.value
 
 
@@ -44,7 +44,9 @@ async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timeta
     await require_repo(dr, policy.repo, writable=True)
     known = {kept.name: kept.value async for kept in policies(dr).each()}
     if len(known.keys() | {name}) > POLICIES_MAX:
-        raise Conflict("backup.policies", f"there may be {POLICIES_MAX} policies", hint="remove one")
+        raise Conflict(
+            "backup.policies", f"at most {POLICIES_MAX} backup policies are allowed", hint="remove a policy first"
+        )
     if policy.scope.bucket and (name not in known or known[name].scope != policy.scope):
         await fresh_bucket(dr.objects, policy.scope.bucket, deadline=dr.deadline())
     await policies(dr).put(name, policy)
@@ -61,7 +63,11 @@ async def remove_policy(dr: DrContext, name: str) -> None:
     """Removes a policy and leaves its backups. Raises NotFound, and Conflict while it runs."""
     await require_policy(dr, name)
     for job in map(job_name, live_runs(dr, name)):
-        raise Conflict("backup.running", f"job {job} backs this policy up", hint=f"wait, or `dwctl job cancel {job}`")
+        raise Conflict(
+            "backup.running",
+            f"job {job} is running a backup for this policy",
+            hint=f"wait for it to finish, or run `dwctl job cancel {job}`",
+        )
     await schedules(dr).remove(schedule_name(name))
     await policies(dr).remove(name)
     await policy_cursors(dr).put(name, PolicyCursor())
@@ -70,9 +76,13 @@ async def remove_policy(dr: DrContext, name: str) -> None:
 def _check(policy: Policy) -> None:
     scope = policy.scope
     if scope.prefix and (not scope.bucket or len(scope.prefix.encode()) > KEY_BYTES_MAX):
-        message = f"a prefix belongs to a bucket, and has at most {KEY_BYTES_MAX} bytes"
-        raise InvalidArgument("backup.scope", message, hint="name the bucket with --bucket")
+        message = f"a prefix requires a bucket and must be at most {KEY_BYTES_MAX} bytes long"
+        raise InvalidArgument("backup.scope", message, hint="specify the bucket with --bucket")
     if not HOLD_BYTES_MIN <= policy.hold_bytes <= HELD_BYTES_MAX:
-        raise InvalidArgument("backup.hold_bytes", "a hold keeps 1 MiB to 1 EiB", hint="try --hold-bytes 8GiB")
+        raise InvalidArgument(
+            "backup.hold_bytes", "--hold-bytes must be between 1 MiB and 1 EiB", hint="try --hold-bytes 8GiB"
+        )
     if 0 < policy.bytes_per_second < BYTES_PER_SECOND_MIN:
-        raise InvalidArgument("backup.bandwidth", "the bandwidth is at least 64 KiB a second", hint="0 sets no limit")
+        raise InvalidArgument(
+            "backup.bandwidth", "the bandwidth limit must be at least 64 KiB/s", hint="use 0 for no limit"
+        )

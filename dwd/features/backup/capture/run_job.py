@@ -75,7 +75,7 @@ class RunKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
         if arguments.keys() - {"full", "automatic"} != {"policy"} or flags - {"true", "false"}:
-            raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and perhaps full=true")
+            raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and optionally full=true")
         policy = await require_policy(self._dr, arguments["policy"])
         what = f"{policy.scope.bucket}/{policy.scope.prefix}" if policy.scope.bucket else "the whole cluster"
         return JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
@@ -106,7 +106,11 @@ class RunKind:
         dr, name = self._dr, job.arguments["policy"]
         policy = await require_policy(dr, name)
         if (first := min(live_runs(dr, name), default=job.id)) < job.id:
-            raise Busy("backup.running", f"job {job_name(first)} backs this policy up", hint="let it end")
+            raise Busy(
+                "backup.running",
+                f"job {job_name(first)} is already running a backup for this policy",
+                hint="wait for it to finish",
+            )
         track = await self._cursors.update(name, lambda old: old or PolicyCursor(), fence=job.fence)
         if track.last is not None and track.last.job == job.id:
             return None
@@ -126,7 +130,7 @@ class RunKind:
                 inherited = cursor.previous and error.code.startswith("repository.")
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
                     raise
-                _log.warning("a backup takes a new base", policy=name, reason=error.message)
+                _log.warning("backup is restarting with a new base", policy=name, reason=error.message)
                 if cursor.archive and (previous := await _last_manifest(writer.repository, track)):
                     covered, _ = await reach(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)
@@ -154,21 +158,27 @@ class RunKind:
         """Reads the manifest back. Fails if it lacks other bytes than the backup before it did."""
         kept = await self._cursors.find(job.arguments["policy"])
         if kept is None or (run := kept.value.last) is None:
-            raise Conflict("backup.policy_removed", "the policy was removed meanwhile", hint="see `dwctl backup list`")
+            raise Conflict(
+                "backup.policy_removed", "the policy was removed during the backup", hint="see `dwctl backup list`"
+            )
         found = await _last_manifest(await open_named(self._dr, kept.value.source.repo), kept.value)
         if found is None:
-            raise Corrupt("backup.not_kept", "the target has not kept the manifest", hint="use `dwctl backup verify`")
+            raise Corrupt(
+                "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
+            )
         caveat = self._of_strong_buckets(found.scope.bucket)
         if found.unsaved:
             loss = kept.value.loss
             names = f", such as {loss.names}" if loss else ""
-            message = f"backup {found.id} holds all but the bytes of {found.unsaved:,} unreadable versions{names}"
+            message = f"backup {found.id} is missing the data of {found.unsaved:,} unreadable versions{names}"
             if loss is None or loss.found_by == job.id:
-                raise Corrupt("backup.incomplete", message, hint="repair or delete them, and run it again")
-            job.conclude(f"As before, {message}.{caveat}")
+                raise Corrupt(
+                    "backup.incomplete", message, hint="repair or delete these versions, then run the backup again"
+                )
+            job.conclude(f"As in the previous run, {message}.{caveat}")
             return
         held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
-        job.conclude(f"Backup {found.id} holds {found.versions} versions of {held}; {added} were written.{caveat}")
+        job.conclude(f"Backup {found.id} contains {found.versions} versions ({held}); {added} written.{caveat}")
 
     def _of_strong_buckets(self, bucket: str) -> str:
         """A majority of regions acknowledges a strong write, and this region need not be among them."""
@@ -182,7 +192,9 @@ class RunKind:
                 if view.replication(name).consistency is Consistency.STRONG:
                     strong.append(name)
         return (
-            f" Strong writes to {first_few(strong)} that had not reached this region are not in it." if strong else ""
+            f" It excludes strongly consistent writes to {first_few(strong)} that had not reached this region."
+            if strong
+            else ""
         )
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -238,7 +250,7 @@ class RunKind:
         if (kept := await self._cursors.find(name)) and not kept.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_current(dr, policy, cursor.source):
-            raise history_lost("the map of shards changed")
+            raise history_lost("the shard map changed")
         if not cursor.archive:
             await self._leave_archive(job, policy, cursor)
         manifest = await writer.commit(
@@ -287,7 +299,7 @@ class RunKind:
                 control_changed_unix_ms=kept.value.control_changed_unix_ms if kept else 0,
             )
             await self._cursors.put(name, track, fence=job.fence)
-        _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)
+        _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
 
     async def _leave_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
         """Lets the old archive reach the cut, and stops it before a manifest names another.
@@ -301,7 +313,13 @@ class RunKind:
         if policy.continuous and is_current(self._dr, policy, track.source):
             reached = await force_flush(self._dr, name, track, cursor.cut)
             if reached < cursor.cut:
-                await end_archive(self._dr, name, track.archive, reached, "the archiver was behind a new base")
+                await end_archive(
+                    self._dr,
+                    name,
+                    track.archive,
+                    reached,
+                    "the archiver had not caught up when a new base backup was taken",
+                )
         await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
 
 

@@ -96,4 +96,4 @@ class ScopeWatcher:
             or any(one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets)
         ):
             return None
-        raise history_lost(f"no key opens {image.bucket}/{image.key}: its bucket was deleted")
+        raise history_lost(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")

@@ -82,11 +82,11 @@ async def _measured(dr: DrContext, status: Status) -> Status:
     try:
         hold, rows = await hold_of(dr, track)
     except DwError as error:
-        hold, rows, status = None, {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
+        hold, rows, status = None, {}, replace(status, alarms=(f"cannot query the shards: {error.message}",))
     if is_recovered_since_base(dr, track):
         alarm = (
-            "a lost quorum was recovered, so its backups may differ from the cluster;"
-            f" restore what is missing, then run `dwctl backup run {status.name} --full`"
+            "the cluster recovered from quorum loss, so backups may differ from it; restore any missing data, "
+            f"then run `dwctl backup run {status.name} --full`"
         )
         status = replace(status, alarms=(*status.alarms, alarm))
     lacking = until = stamp_ms(max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut)))
@@ -104,25 +104,28 @@ async def _measured(dr: DrContext, status: Status) -> Status:
 def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
     policy, track, schedule, job = status.policy, status.track, status.schedule, status.job
     if job is not None and job.state is JobState.FAILED:
-        yield f"its last run failed; see `dwctl job show {job_name(job.job)}`"
+        yield f"the last run failed; see `dwctl job show {job_name(job.job)}`"
     if status.blocked:
-        yield f"its target takes no backup: {status.blocked}"
+        yield f"the target is not writable: {status.blocked}"
     if track.last is None:
-        yield f"it has no backup yet; take one with `dwctl backup run {status.name}`"
+        yield f"no backup exists yet; run `dwctl backup run {status.name}`"
         return
     if schedule and schedule.timetable.next_after(stamp_ms(track.last.cut)) + OVERDUE_MS < now_unix_ms:
         yield "a backup is overdue" + (f": {schedule.trouble}" if schedule.trouble else "")
     if track.loss:
-        yield f"unreadable objects were not saved, such as {track.loss.names}; mend or delete them, and run it again"
+        yield (
+            f"unreadable objects were not backed up, such as {track.loss.names}; repair or delete them, then run "
+            "the backup again"
+        )
     if policy.continuous and not schedule and stamp_ms(track.last.cut) + UNSCHEDULED_MS_MAX < now_unix_ms:
-        yield "its archive cannot be pruned without newer backups, and restores get slow; give it a --schedule"
+        yield "without newer backups, the archive cannot be pruned and restores slow down; set a --schedule"
     if policy.continuous and track.trouble:
-        yield f"the archiver cannot ship: {track.trouble}"
+        yield f"the archiver cannot write to the repository: {track.trouble}"
     if policy.continuous and not track.archive:
-        yield "nothing is archived until the next backup, which starts by itself"
+        yield "changes are not archived until the next backup, which starts automatically"
     objective = policy.rpo_seconds or (CONTINUOUS_RPO_SECONDS if policy.continuous else 0)
     if 0 < objective < (lag := status.rpo_seconds or 0):
-        yield f"a change has waited for {format_duration(lag)}; the objective is {format_duration(objective)}"
+        yield f"the oldest change not backed up is {format_duration(lag)} old; the RPO is {format_duration(objective)}"
 
 
 class BackupWatch:
@@ -176,7 +179,7 @@ def _watched() -> list[tuple[Status, dict[str, str]]]:
 _watches: WeakSet[BackupWatch] = WeakSet()
 RPO = gauge(
     "dwd.backup.rpo",
-    "Age of the oldest change that a policy's repository lacks",
+    "Age of the oldest change that is not yet in a policy's repository",
     "s",
     lambda: [(one.rpo_seconds, labels) for one, labels in _watched() if one.rpo_seconds is not None],
     labels=("policy",),
@@ -184,7 +187,7 @@ RPO = gauge(
 )
 ALARMS = gauge(
     "dwd.backup.policy_alarms",
-    "Alarms of a policy, without those of its repository",
+    "Active alarms of a backup policy, excluding repository alarms",
     "{alarm}",
     lambda: [(len(one.alarms), labels) for one, labels in _watched()],
     labels=("policy",),

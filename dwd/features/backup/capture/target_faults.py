@@ -29,4 +29,4 @@ async def start_prune(dr: DrContext, repo: str) -> None:
     except DwError as error:
         if error.retryable:
             raise
-        _log.warning("a full repository cannot be pruned", repo=repo, reason=error.message)
+        _log.warning("cannot prune a full repository", repo=repo, reason=error.message)

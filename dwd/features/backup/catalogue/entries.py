@@ -148,5 +148,5 @@ def prune_schedule(repo: str) -> str:
 def check_name(name: str, what: str) -> None:
     """Raises InvalidArgument unless a repository or a policy may have this name."""
     if _NAME.fullmatch(name) is None:
-        hint = "use up to 48 small letters, digits, - and _"
-        raise InvalidArgument("backup.name", f"a {what} cannot be named {name[:64]!r}", hint=hint)
+        hint = "use at most 48 lowercase letters, digits, - and _"
+        raise InvalidArgument("backup.name", f"invalid {what} name {name[:64]!r}", hint=hint)

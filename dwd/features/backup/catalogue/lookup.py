@@ -28,8 +28,8 @@ async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> K
     """Returns the record of a repository. Raises NotFound, and Conflict backup.read_only."""
     kept = await repos(dr).find(name)
     if kept is None:
-        hint = "`dwctl backup repo list` shows them"
-        raise NotFound("backup.no_such_repo", f"there is no repository {name[:64]!r}", hint=hint)
+        hint = "run `dwctl backup repo list`"
+        raise NotFound("backup.no_such_repo", f"repository {name[:64]!r} not found", hint=hint)
     if writable and kept.value.read_only:
         hint = "attach it again with --take-over"
         raise Conflict("backup.read_only", f"repository {name} is attached read-only", hint=hint)
@@ -50,8 +50,8 @@ async def target_at(dr: DrContext, location: str) -> Target:
     """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
     found = _LOCATION.fullmatch(location)
     if found is None or not location.isprintable():
-        hint = "write an absolute directory, or REMOTE:bucket/prefix with a remote of `dwctl remote list`"
-        raise InvalidArgument("repository.bad_location", "this is no location of a repository", hint=hint)
+        hint = "specify an absolute path, or REMOTE:bucket/prefix with a remote from `dwctl remote list`"
+        raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
     if found["remote"]:
         return S3Target(await dr.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
     return DirectoryTarget(Path(location))
@@ -83,7 +83,7 @@ async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
         if written > last.cut and (found := (await reach(repository, last, written))[0]) < written:
             since, until = (format_instant(stamp_ms(stamp)) for stamp in (found, written))
             said.append(
-                f"repository {repo} HAS LOST what policy {policy} saved from {since} to {until}:"
-                " put its files back from a copy, and restore again"
+                f"repository {repo} HAS LOST the data that policy {policy} saved from {since} to {until}: "
+                "recover its files from a copy, then restore again"
             )
     return said

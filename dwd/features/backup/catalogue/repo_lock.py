@@ -188,11 +188,15 @@ async def close(dr: DrContext, repo: str, job: RunningJob) -> None:
 
     def barred(gate: RepoLock) -> RepoLock:
         if others := sorted({*gate.jobs, gate.closed_by or job.id} - {job.id}):
-            raise Busy("backup.repo_in_use", f"job {job_name(others[0])} uses repository {repo}", hint="let it end")
+            raise Busy(
+                "backup.repo_in_use",
+                f"repository {repo} is in use by job {job_name(others[0])}",
+                hint="wait for it to finish",
+            )
         return replace(gate, closed_by=job.id, generation=gate.generation + (not gate.visitors))
 
     while (await _change(dr, repo, barred, fence=job.fence)).visitors:
-        await job.report(blocker="the archiver finishes a shipment")
+        await job.report(blocker="the archiver to finish an upload")
         await job.wait(0.5)
 
 
@@ -217,7 +221,11 @@ async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: With
 
     def noted(gate: RepoLock) -> RepoLock:
         if gate.closed_by != job.id:
-            raise Busy("backup.repo_in_use", f"others used repository {repo} meanwhile", hint="try again")
+            raise Busy(
+                "backup.repo_in_use",
+                f"repository {repo} was used by another operation in the meantime",
+                hint="try again",
+            )
         return replace(gate, owed=owed)
 
     await _change(dr, repo, noted, fence=job.fence)
@@ -288,9 +296,13 @@ def _without(gate: RepoLock, segments: Collection[PendingSegment | None]) -> Rep
 
 def _require_unpruned(gate: RepoLock, repo: str, stay: RepoLease) -> None:
     if gate.generation != stay.generation:
-        raise Busy("backup.pruning", f"repository {repo} was pruned meanwhile", hint="try again")
+        raise Busy("backup.pruning", f"repository {repo} was pruned in the meantime", hint="try again")
 
 
 def _require_open(gate: RepoLock, repo: str) -> None:
     if gate.closed_by is not None:
-        raise Busy("backup.pruning", f"job {job_name(gate.closed_by)} has repository {repo} alone", hint="let it end")
+        raise Busy(
+            "backup.pruning",
+            f"repository {repo} is locked by job {job_name(gate.closed_by)}",
+            hint="wait for it to finish",
+        )

@@ -48,21 +48,21 @@ PAUSED = "restore.paused"
 
 _HARDWARE = LeftOut("It describes the nodes and devices of the lost cluster.")
 _CONSENSUS = LeftOut("It belongs to the Raft log of the lost cluster.")
-_SHARDS = LeftOut("A new cluster has shards of its own.")
+_SHARDS = LeftOut("A new cluster has its own shards.")
 _REGIONS = LeftOut("A new cluster belongs to no federation.")
-_HISTORY = LeftOut("It tells what happened in the lost cluster.")
-_DERIVED = LeftOut("A cluster works it out again by itself.")
+_HISTORY = LeftOut("It records the history of the lost cluster.")
+_DERIVED = LeftOut("A cluster recomputes it automatically.")
 _PASSING = LeftOut("It belongs to work that ended with the lost cluster.")
-_TRAIL = LeftOut("A new cluster begins its own audit log, with its own key.")
+_TRAIL = LeftOut("A new cluster starts its own audit log, with its own key.")
 _EVIDENCE = LeftOut(
     "It is evidence about the lost cluster, and goes into evidence packages.",
-    "incidents, access reviews and certificates of disposal are not restored: keep the old evidence packages",
+    "incidents, access reviews and disposal certificates are not restored: keep the old evidence packages",
 )
 
 TABLES: Mapping[str, Saved | LeftOut] = {
     "access_keys": Saved("access key"),
     "api_tokens": Saved("API token"),
-    "bucket_documents": Saved("configuration of a bucket"),
+    "bucket_documents": Saved("bucket configuration"),
     "buckets": Saved("bucket"),
     "named_keys": Saved("named key"),
     "quotas": Saved("quota"),
@@ -71,12 +71,14 @@ TABLES: Mapping[str, Saved | LeftOut] = {
     "settings": Saved("setting"),
     "users": Saved("user"),
     "operators": LeftOut(
-        "Their certificates were signed by the authority of the lost cluster.",
-        "give the other operators new certificates: `dwctl operator add`",
+        "Their certificates were signed by the CA of the lost cluster.",
+        "issue new certificates to the other operators: `dwctl operator add`",
     ),
-    "charter": LeftOut(_REGIONS.reason, "the lost cluster was a region of a federation: join or found one again"),
+    "charter": LeftOut(
+        _REGIONS.reason, "the lost cluster was a region of a federation: join or create a federation again"
+    ),
     "jobs": LeftOut(_PASSING.reason, "mirrors were running: start them again with `dwctl bucket mirror`"),
-    "authorities": LeftOut("A new cluster has a certificate authority of its own."),
+    "authorities": LeftOut("A new cluster has its own certificate authority."),
     **dict.fromkeys(("cluster", "nodes", "removed_nodes", "devices", "join_tokens"), _HARDWARE),
     **dict.fromkeys(("layouts", "staged_layout"), _HARDWARE),
     **dict.fromkeys(("position", "sessions", "answered", "migrations", "state_hash", "checkpoints"), _CONSENSUS),
@@ -89,37 +91,37 @@ TABLES: Mapping[str, Saved | LeftOut] = {
 RECORDS: Mapping[str, Saved | LeftOut] = {
     "alert.channel": Saved("alert channel", Resumed.ON_CONNECT),
     "alerts/open/policies": Saved("escalation policy", Resumed.ON_CONNECT),
-    "alerts/open/tunings": Saved("change to an alert rule"),
+    "alerts/open/tunings": Saved("alert rule override"),
     "backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER),
     "backup.repo": Saved("repository", Resumed.ON_TAKE_OVER),
     "classes": Saved("retention or legal hold", merged=True),
     "compliance.grant": Saved("grant", bucket_stamp="bucket_created"),
-    "compliance.holder": Saved("holder of a key"),
+    "compliance.holder": Saved("key holder"),
     "schedule": Saved("schedule", Resumed.ON_TAKE_OVER, progress=("due_unix_ms", "last_job", "trouble")),
     "security.allowed": Saved("exemption from attack detection"),
     "security.allowed-sql": Saved("exemption from attack detection"),
     "siem.sink": Saved("SIEM sink", Resumed.ON_CONNECT, progress=("cursor",)),
-    "slo.objectives": Saved("set of objectives"),
+    "slo.objectives": Saved("SLO definition"),
     "sql.view": Saved("SQL view"),
     "share.revoked": Saved("revoked link"),
     PAUSED: Saved("paused record"),
     "alerts/open/silences": LeftOut(
-        "They were about troubles of the lost cluster.", "silences are not restored: see `dwctl alert list`"
+        "They applied to alerts of the lost cluster.", "silences are not restored: see `dwctl alert list`"
     ),
     "audit.anchor": LeftOut(
-        "An anchor holds the roots of the lost cluster's audit log.",
+        "An anchor stores the roots of the lost cluster's audit log.",
         "add anchors for the new audit log: `dwctl audit anchor add`",
     ),
     "audit.vault": LeftOut(
         _TRAIL.reason,
-        "the audit log begins again: its old segments are in the bucket dwd-audit-*; renew any hold on it",
+        "a new audit log was started: the old segments are in the bucket dwd-audit-*; renew any hold on it",
     ),
     "compliance.emergency": LeftOut(
-        "Emergency access is for one emergency, and the audit log has each use.",
-        "emergency access has ended: review its last uses in the old audit log",
+        "Emergency access applies to one emergency, and the audit log records each use.",
+        "emergency access is not restored: review its last uses in the old audit log",
     ),
-    "drill.canary": LeftOut(_HISTORY.reason, "switch the canaries on again: `dwctl drill canary on`"),
-    "operator.scope": LeftOut("Operators are not restored.", "give the operators that had scopes their scopes again"),
+    "drill.canary": LeftOut(_HISTORY.reason, "enable canaries again: `dwctl drill canary on`"),
+    "operator.scope": LeftOut("Operators are not restored.", "assign scopes again to the operators that had them"),
     **dict.fromkeys(("incident.open", "incident.closed", "incident.story", "incident.count"), _EVIDENCE),
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),

@@ -29,13 +29,13 @@ class Timetable:
         try:
             now = datetime.fromtimestamp(unix_ms // 1000, ZoneInfo(self.zone))
         except (ZoneInfoNotFoundError, ValueError, OSError):
-            hint = "name one such as UTC or Europe/Berlin"
-            raise InvalidArgument("dr.time_zone", f"there is no time zone {self.zone[:64]!r}", hint=hint) from None
+            hint = "specify a time zone such as UTC or Europe/Berlin"
+            raise InvalidArgument("dr.time_zone", f"unknown time zone {self.zone[:64]!r}", hint=hint) from None
         try:
             return int(next(CronSim(_NICKNAMES.get(self.cron, self.cron), now)).timestamp()) * 1000
         except (CronSimError, StopIteration):
-            hint = f"say {', '.join(_NICKNAMES)}, or the five fields of cron, such as '30 2 * * *'"
-            raise InvalidArgument("dr.schedule", f"{self.cron[:64]!r} names no time", hint=hint) from None
+            hint = f"specify {', '.join(_NICKNAMES)}, or a five-field cron expression such as '30 2 * * *'"
+            raise InvalidArgument("dr.schedule", f"{self.cron[:64]!r} is not a valid schedule", hint=hint) from None
 
     def is_open(self, unix_ms: int) -> bool:
         """Returns whether work may begin at this time."""

@@ -48,10 +48,12 @@ async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersio
 async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
     """Yields the bytes that the client wrote. Raises Corrupt, and PermissionDenied for a customer's key."""
     if version.unsaved:
-        raise Corrupt("backup.incomplete", "the cluster could not read its bytes", hint="try another backup")
+        raise Corrupt("backup.incomplete", "its data was unreadable at backup time", hint="try another backup")
     sealing = decode_key_envelope(version.content.sealing)
     if sealing.scheme is Scheme.CUSTOMER:
-        raise PermissionDenied("backup.customer_key", "only its customer's key opens it", hint="restore it instead")
+        raise PermissionDenied(
+            "backup.customer_key", "it is encrypted with a customer-provided key (SSE-C)", hint="restore it instead"
+        )
 
     def opened(data: bytes, packing: int, plain: int, within: int = 0, salt: bytes = b"") -> Buffer:
         if not packing:
@@ -84,7 +86,7 @@ def prepare(directory: Path) -> None:
         if any(directory.iterdir()):
             raise AlreadyExists("backup.not_empty", f"{directory} is not empty", hint="choose a new directory")
     except OSError as error:
-        raise translated(error, f"making {directory}") from error
+        raise translated(error, f"creating {directory}") from error
 
 
 async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
@@ -96,10 +98,10 @@ async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
                 async for chunk in plain_bytes(view, version):
                     stream.write(chunk)
                 if stream.tell() != version.content.size:
-                    raise Corrupt("backup.wrong_size", "its blocks do not add up to its size")
+                    raise Corrupt("backup.wrong_size", "the total size of its blocks does not match the object size")
             return _placed(draft, directory, version.name)
     except OSError as error:
-        raise translated(error, f"writing in {directory}") from error
+        raise translated(error, f"writing to {directory}") from error
 
 
 def _placed(draft: Path, directory: Path, name: VersionName) -> Path:

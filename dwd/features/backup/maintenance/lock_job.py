@@ -46,13 +46,19 @@ class LockKind:
         ):
             raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, backup=b17 and after=hold|release")
         await require_repo(self._dr, arguments["repo"], writable=True)
-        return JobPlan(steps=("lock",), lines=(f"Pass the legal hold of {backup} on to the target.",), unit="files")
+        return JobPlan(
+            steps=("lock",), lines=(f"Apply the legal hold status of {backup} to the target.",), unit="files"
+        )
 
     async def run(self, job: RunningJob) -> None:
         dr, name, number = self._dr, job.arguments["repo"], int(job.arguments["backup"][1:])
         for row in dr.meta.view.live_jobs():
             if row.kind == self.name and row.job < job.id and JobArgument(name="repo", value=name) in row.arguments:
-                raise Busy("backup.locking", f"job {job_name(row.job)} changes locks there", hint="let it end")
+                raise Busy(
+                    "backup.locking",
+                    f"job {job_name(row.job)} is changing locks in this repository",
+                    hint="wait for it to finish",
+                )
         await repo_lock.enter(dr, name, job)
         repository, done = await open_named(dr, name, writable=True), None
         while (held := await repository.target.exists(numbered("holds", number))) != done:
@@ -67,7 +73,9 @@ class LockKind:
         """Says the result. The target has confirmed each file already."""
         number = int(job.arguments["backup"][1:])
         kept = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
-        job.conclude(f"The target holds {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}.")
+        job.conclude(
+            f"The target has a legal hold on {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}."
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves the rest to the next verification or prune."""
@@ -88,7 +96,7 @@ async def _release(job: RunningJob, repository: Repository, number: int) -> None
             files = await _files(repository, number)
         except (Corrupt, NotFound) as error:
             await target.delete(mark)
-            error.hint = "nobody knows its files now; lift their legal holds with the server's tools"
+            error.hint = "the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
             raise
         for other in await numbers_in(repository, "locks/") - {number}:
             files -= await _files(repository, other)

@@ -68,7 +68,7 @@ class PruneKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments.keys() - {"forget"} != {"repo"} or not _BACKUPS.fullmatch(arguments.get("forget", "")):
-            raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, and perhaps forget=b3,b4")
+            raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME and optionally forget=b3,b4")
         dr, name = self._dr, arguments["repo"]
         repository = await open_named(dr, name, writable=True)
         chain = await read_chain(repository, stubs=False, newest=max(await written(dr, name), default=0))
@@ -76,7 +76,9 @@ class PruneKind:
         return JobPlan(
             steps=("prune",),
             lines=tuple(lines),
-            warnings=("it goes on despite damage, and may remove the last sound copy of something",) if force else (),
+            warnings=("the prune continues despite damage and may delete the last intact copy of some data",)
+            if force
+            else (),
             estimates=await self._unread(name, chain) if pruning.remove else (),
             details=to_json(replace(pruning, despite_damage=force)),
             unit="bytes",
@@ -109,11 +111,15 @@ class PruneKind:
                 await self._record(job, started, Outcome.FAILED, error.message)
             raise
         if not await repo_lock.reopen(dr, name, job):
-            raise Busy("backup.repo_in_use", f"others used repository {name} meanwhile", hint="try again")
+            raise Busy(
+                "backup.repo_in_use",
+                f"repository {name} was used by another operation in the meantime",
+                hint="try again",
+            )
         said = await _sweep(job, repository, scan)
         await sweep_markers(repository)
         await repository.keep_reserve()
-        _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
+        _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=said)
         await self._record(job, started, Outcome.SUCCESSFUL, said)
         await catch_up_locks(dr, name, repository)
         job.conclude(said)
@@ -143,7 +149,7 @@ class PruneKind:
         read_unix_ms = kept.value.started_unix_ms if kept and kept.value.outcome is Outcome.SUCCESSFUL else 0
         if all(stamp_ms(one.cut) <= read_unix_ms for one in chain.manifests):
             return ()
-        return (f"not all that stays was read back yet; `dwctl backup verify {name} --depth content` does that",)
+        return (f"some retained data has not been verified yet; run `dwctl backup verify {name} --depth content`",)
 
     async def _record(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
         now = self._dr.clock.unix_ms()
@@ -198,8 +204,10 @@ class PruneKind:
         except NoSpace as error:
             if not is_full(error):
                 raise
-            message = f"the target is still full, and no other file may go: {error.message}"
-            raise DwError("backup.target_full", message, hint="enlarge it, or keep fewer backups") from error
+            message = f"the target is still full and no more files can be deleted: {error.message}"
+            raise DwError(
+                "backup.target_full", message, hint="add space to the target, or keep fewer backups"
+            ) from error
         return await repo_lock.defer_withdrawal(dr, name, job, None)
 
     async def _write(
@@ -236,8 +244,10 @@ async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: R
             try:
                 await retire_without_room(repository, number)
             except PermissionDenied as error:  # the backup stays listed, so its files must stay too
-                message = f"the target is full, and refuses deletions: {error.message}"
-                raise DwError("backup.target_full", message, hint="enlarge it, or allow deletions") from error
+                message = f"the target is full and rejects deletions: {error.message}"
+                raise DwError(
+                    "backup.target_full", message, hint="add space to the target, or allow deletions"
+                ) from error
     if not await _try_to_withdraw(job, repository, what):
         async for files in batches(scan.spare()):
             await _delete(job, repository, [one.path for one in files if isinstance(archived_at(one.path), Segment)])
@@ -278,8 +288,8 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
         await in_rounds(files, delete, lambda: job.report(done=freed))
     async for marks in batches(target.files(CONDEMNED)):
         await in_rounds([mark.path for mark in marks], lift, job.report)
-    left = f"; the target keeps {locked} more, which a later prune tries again" if locked else ""
-    return f"{deleted} files of {format_bytes(freed)} were deleted{left}"
+    left = f"; the target refused to delete {locked} more, which a later prune will retry" if locked else ""
+    return f"deleted {deleted} files ({format_bytes(freed)}){left}"
 
 
 async def _require_held_readable(repository: Repository) -> None:
@@ -294,8 +304,8 @@ def _require_sound(scan: RepoScan, pruning: PrunePlan) -> None:
     going = {numbered("manifests", number) for number in pruning.remove}
     findings = [line for path, line in scan.findings.items() if scan.blind or path not in going]
     if findings and (scan.blind or not pruning.despite_damage):
-        hint = "have the target repaired" + ", give backups up with --forget, or say --force" * (not scan.blind)
-        raise SafetyRefused("backup.prune_damaged", f"what is to be kept is not whole: {findings[0]}", hint=hint)
+        hint = "repair the target" + ", remove the damaged backups with --forget, or pass --force" * (not scan.blind)
+        raise SafetyRefused("backup.prune_damaged", f"the backups to keep are damaged: {findings[0]}", hint=hint)
 
 
 def _is_pack(path: str) -> bool:

@@ -74,11 +74,12 @@ async def choose(
     pruning = PrunePlan(remove=tuple(remove), end=tuple(end[:NUMBERS_MAX]))
     told = {one.number: _told(one) for one in chain.manifests}
     keeps = [
-        f"keep   {_told(one)}: {', '.join(reasons[one.number])}" + "; later times are given up" * (one.number in end)
+        f"keep   {_told(one)}: {', '.join(reasons[one.number])}"
+        + "; later points in time are dropped" * (one.number in end)
         for one in staying
     ]
     return pruning, [
-        f"Remove {counted(len(remove), 'backup')} from repository {name}, and all files that nothing needs.",
+        f"Remove {counted(len(remove), 'backup')} and all unreferenced files from repository {name}.",
         *_shortened([f"remove {told.get(number, f'b{number}')}" for number in remove]),
         *_shortened(keeps),
     ]
@@ -90,11 +91,15 @@ async def _check_forgettable(
     newest = {one.policy: one.number for one in chain.manifests}.values()
     for number in forget:
         if not 0 < number <= chain.newest:
-            raise NotFound("repository.no_such_backup", f"there is no backup b{number}", hint="see `dwctl backup list`")
+            raise NotFound("repository.no_such_backup", f"backup b{number} not found", hint="see `dwctl backup list`")
         if number in pinned or await repository.target.exists(numbered("holds", number)):
-            raise SafetyRefused("backup.held", f"b{number} is held or locked", hint="see `dwctl backup show`")
+            raise SafetyRefused(
+                "backup.held", f"b{number} is under legal hold or locked", hint="see `dwctl backup show`"
+            )
         if number in newest:
-            raise SafetyRefused("backup.newest", f"b{number} is the newest of its policy", hint="take another first")
+            raise SafetyRefused(
+                "backup.newest", f"b{number} is the newest backup of its policy", hint="take a new backup first"
+            )
 
 
 def _told(manifest: Manifest) -> str:
@@ -103,4 +108,4 @@ def _told(manifest: Manifest) -> str:
 
 def _shortened(lines: Sequence[str]) -> list[str]:
     more = len(lines) - LINES_MAX
-    return [*lines[:LINES_MAX], f"       and {more} newer ones"] if more > 0 else list(lines)
+    return [*lines[:LINES_MAX], f"       and {more} newer backups"] if more > 0 else list(lines)

@@ -62,11 +62,13 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
     check_name(spec.name, "repository")
     known = {kept.name: kept async for kept in repos(dr).each()}
     old = known.pop(spec.name, None)
-    taken = AlreadyExists("backup.repo_exists", f"there is a repository {spec.name}", hint="choose another name")
+    taken = AlreadyExists("backup.repo_exists", f"repository {spec.name} already exists", hint="choose another name")
     if old is not None and not (spec.identity and spec.take_over):
         raise taken
     if len(known) >= REPOS_MAX:
-        raise Busy("backup.repos", f"a cluster knows up to {REPOS_MAX} repositories", hint="remove one")
+        raise Busy(
+            "backup.repos", f"a cluster can have at most {REPOS_MAX} repositories", hint="remove a repository first"
+        )
     repository = await _reached(dr, spec, probe)
     if old is not None and (old.value.location, repos(dr).secret(old)) != (spec.location, repository.key.secret):
         raise taken
@@ -74,7 +76,11 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
     for other in known.values():  # a prune under one name would not wait for a run under the other
         copy = Path(other.value.location) != Path(spec.location) and (read_only or other.value.read_only)
         if repos(dr).secret(other) == repository.key.secret and not copy:
-            raise AlreadyExists("backup.repo_exists", f"this is repository {other.name}", hint="use it, or remove it")
+            raise AlreadyExists(
+                "backup.repo_exists",
+                f"this repository is already registered as {other.name}",
+                hint="use that name, or remove it first",
+            )
     if spec.take_over:
         await repository.take_over(dr.cluster)
     repo = Repo(location=spec.location, read_only=read_only, added_unix_ms=dr.clock.unix_ms(), added_by=spec.by)
@@ -112,7 +118,11 @@ async def remove_repo(dr: DrContext, name: str) -> None:
     users = [f"policy {kept.name}" async for kept in policies(dr).each() if kept.value.repo == name]
     users += [f"job {job_name(job)}" for job in (*claims.jobs, claims.closed_by) if job]
     if users:
-        raise Conflict("backup.repo_in_use", f"{users[0]} uses repository {name}", hint="remove or end that first")
+        raise Conflict(
+            "backup.repo_in_use",
+            f"repository {name} is in use by {users[0]}",
+            hint="remove the policy or stop the job first",
+        )
     for work in WORKS:
         await schedules(dr).remove(schedule_name(name, work))
     for records in (
@@ -132,8 +142,8 @@ async def check_remote_unused(dr: DrContext, remote: str) -> None:
     """Raises Conflict meta.remote_in_use if a repository lies on the remote."""
     async for kept in repos(dr).each():
         if kept.value.location.startswith(f"{remote}:"):
-            hint = f"forget it first: `dwctl backup repo remove {kept.name}`"
-            raise Conflict("meta.remote_in_use", f"repository {kept.name} lies on remote {remote}", hint=hint)
+            hint = f"run `dwctl backup repo remove {kept.name}` first"
+            raise Conflict("meta.remote_in_use", f"repository {kept.name} is stored on remote {remote}", hint=hint)
 
 
 async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
@@ -142,15 +152,19 @@ async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
     for directory in own:
         if place.is_relative_to(directory) or directory.is_relative_to(place):
             message = f"{location} overlaps the node's own directory {directory}"
-            raise InvalidArgument("backup.own_directory", message, hint="choose a place that outlives the node")
+            raise InvalidArgument(
+                "backup.own_directory", message, hint="choose a location that survives the loss of the node"
+            )
     if file and not await DirectoryTarget(place).exists(file):
-        hint = "mount the same share there on every node, or use a remote"
+        hint = "mount the same share at this path on every node, or use a remote"
         raise InvalidArgument("backup.not_shared", f"{location} is not the same directory on all nodes", hint=hint)
 
 
 async def _reached(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
     if bool(spec.identity) == bool(spec.recipients):
-        raise InvalidArgument("backup.arguments", "name recipients for a new repository, or an identity for an old one")
+        raise InvalidArgument(
+            "backup.arguments", "specify either recipients for a new repository or an identity for an existing one"
+        )
     for recipient in (*spec.recipients, *spec.escrows):
         wrap(recipient, b"")
     target = await target_at(dr, spec.location)

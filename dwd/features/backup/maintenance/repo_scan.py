@@ -59,7 +59,7 @@ async def unwatched() -> None:
 def incomplete(chain: Chain) -> list[str]:
     """Returns a finding for each policy whose newest backup lacks bytes that the cluster could not read."""
     newest = {one.policy: one for one in chain.manifests}.values()
-    return [f"{one.id} lacks the bytes of {one.unsaved:,} unreadable versions" for one in newest if one.unsaved]
+    return [f"{one.id} is missing the data of {one.unsaved:,} unreadable versions" for one in newest if one.unsaved]
 
 
 async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
@@ -160,7 +160,7 @@ class RepoScan:
                 with suppress(Corrupt):
                     paths += packs_needed(await self._repository.load(path))
             statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
-            await self._run(statement, ((one, "a run that waits") for one in paths))
+            await self._run(statement, ((one, "an unfinished backup") for one in paths))
 
     async def list_archive(self) -> None:
         """Does the slowest part of `take_stock` in advance. Files archived later never count as unused."""

@@ -62,7 +62,9 @@ def schedule_name(repo: str, work: str) -> str:
 async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
     """Sets a schedule, or removes it where `cron` is "off". Raises InvalidArgument, and as `require_repo` does."""
     if work not in WORKS:
-        raise InvalidArgument("backup.work", f"{work[:32]!r} cannot be scheduled", hint=f"say {', '.join(WORKS)}")
+        raise InvalidArgument(
+            "backup.work", f"cannot schedule {work[:32]!r}", hint=f"specify one of: {', '.join(WORKS)}"
+        )
     await require_repo(dr, repo, writable=work == PRUNE)
     name, timetable = schedule_name(repo, work), Timetable(cron=cron, zone=zone)
     if cron == "off":

@@ -59,8 +59,10 @@ class BackupVerifyKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         if arguments.keys() - {"depth", "timeout"} != {"repo"} or _depth(arguments) not in TIMEOUTS:
-            message = f"{self.name} takes repo=NAME, depth=catalogue or depth=content, and perhaps timeout=12h"
-            raise InvalidArgument("backup.arguments", message, hint="the depth restore is the drill full-restore")
+            message = f"{self.name} takes repo=NAME, depth=catalogue or depth=content, and optionally timeout=12h"
+            raise InvalidArgument(
+                "backup.arguments", message, hint="to verify by restoring, run `dwctl drill run full-restore`"
+            )
         repo, _ = await require_repo(self._dr, arguments["repo"]), _timeout_seconds(arguments)
         line = f"Verify the {_depth(arguments)} of repository {repo.name}."
         return JobPlan(steps=("read the repository",), lines=(line,), unit="bytes")
@@ -70,7 +72,7 @@ class BackupVerifyKind:
         verdict = await _Verification(self._dr, job).verdict()
         await require_repo(self._dr, repo)
         await verify_results(self._dr, repo).put(depth, verdict, fence=job.fence)
-        _log.info("a verification ended", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
+        _log.info("verification finished", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
         if verdict.outcome is not Outcome.TIMED_OUT:
             with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
                 await catch_up_locks(self._dr, repo, await open_named(self._dr, repo, writable=True))
@@ -130,19 +132,19 @@ class _Verification:
             await scan.note_condemned()
         self._listed = [*scan.findings.values(), *incomplete(chain)]
         for finding in self._listed:
-            _log.warning("a repository is damaged", repo=self._repo, finding=finding)
+            _log.warning("repository is damaged", repo=self._repo, finding=finding)
         (files, size), (spare, spare_size) = await scan.total(needed=True), await scan.total(needed=False)
         if deep:
             await self._job.report(total=size)
             await self._read(repository, scan)
         said = (
-            f"{counted(len(chain.manifests), 'backup')} in {files} files of {format_bytes(size)}" + ", all read" * deep
+            f"{counted(len(chain.manifests), 'backup')} in {files} files ({format_bytes(size)})" + ", all read" * deep
         )
         if scan.findings and not await repository.target.exists(RESERVE):
             gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]
             forget = "".join(f" --forget b{number}" for number in gone[:NAMED_MAX])
-            said += f"; if a prune was interrupted, `dwctl backup prune {self._repo}{forget}` finishes it"
-        return said + (f"; no backup needs {spare} more of {format_bytes(spare_size)}" if spare else "")
+            said += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
+        return said + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
 
     async def _read(self, repository: Repository, scan: RepoScan) -> None:
         repo = (await require_repo(self._dr, self._repo)).value
@@ -155,7 +157,7 @@ class _Verification:
                 await check_file(repository, file.path)
             except (Corrupt, VersionRefused) as error:
                 if file.path not in scan.findings:
-                    _log.warning("a repository is damaged", repo=self._repo, finding=file.finding(error))
+                    _log.warning("repository is damaged", repo=self._repo, finding=file.finding(error))
                     findings = (*cursor.findings, file.finding(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
                     cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
                 if owned:
@@ -173,8 +175,8 @@ class _Verification:
         await self._job.report()
         if self._dr.clock.unix_ms() >= self._due_unix_ms:
             cursor = self._cursor
-            where = f"behind {cursor.after}" if cursor.after else "in the catalogue"
-            raise DeadlineExceeded("backup.timed_out", f"time ran out {where}; {cursor.trouble}".removesuffix("; "))
+            where = f"after {cursor.after}" if cursor.after else "in the catalog"
+            raise DeadlineExceeded("backup.timed_out", f"timed out {where}; {cursor.trouble}".removesuffix("; "))
 
 
 def _depth(arguments: Mapping[str, str]) -> str:

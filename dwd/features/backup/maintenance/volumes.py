@@ -57,7 +57,7 @@ class Inventory:
     @property
     def label(self) -> str:
         size = format_bytes(sum(one.size for one in self.files))
-        return f"export {self.export}, volume {self.volume} of {self.volumes}: {len(self.files)} files of {size}"
+        return f"export {self.export}, volume {self.volume} of {self.volumes}: {len(self.files)} files ({size})"
 
 
 async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *, made: str) -> AsyncIterator[Inventory]:
@@ -66,7 +66,9 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
     scan = RepoScan(repository)
     chain = await scan.take({})
     for finding in scan.findings.values():
-        raise Corrupt("backup.export_damaged", finding, hint="repair it, or give it up: `dwctl backup prune --forget`")
+        raise Corrupt(
+            "backup.export_damaged", finding, hint="repair the backup, or remove it with `dwctl backup prune --forget`"
+        )
     config = (await repository.reload()).path
     inventory = Inventory(
         export=secrets.token_hex(8),
@@ -86,8 +88,8 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
         await _copy(volume, INVENTORY, listed := to_json(inventory))
         await _copy(volume, SIGNATURE, repository.key.sign(INVENTORY, HEAD + listed)[-SIGNATURE_BYTES:])
         label = (
-            f"dwd {inventory.label}\nrepository {inventory.fingerprint}, {inventory.backups} backups, made {made}\n"
-            "read it with: dwctl backup import VOLUME --identity FILE --to LOCATION\n"
+            f"dwd {inventory.label}\nrepository {inventory.fingerprint}, {inventory.backups} backups, created "
+            f"{made}\nread it with: dwctl backup import VOLUME --identity FILE --to LOCATION\n"
         )
         await _copy(volume, LABEL, label.encode())
         yield inventory
@@ -125,7 +127,7 @@ async def require_empty(target: Target) -> None:
     """Raises AlreadyExists if a destination has files."""
     async for file in target.files():
         if not file.path.startswith("partial/"):
-            raise AlreadyExists("backup.not_empty", "the destination holds other files", hint="choose an empty one")
+            raise AlreadyExists("backup.not_empty", "the destination is not empty", hint="choose an empty destination")
 
 
 async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
@@ -134,7 +136,7 @@ async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]
     async for file in scan.needed():
         size = file.size + FILE_OVERHEAD_BYTES
         if VOLUME_OVERHEAD_BYTES + size > volume_bytes:
-            message = f"{file.path} needs a volume of {format_bytes(VOLUME_OVERHEAD_BYTES + size)}"
+            message = f"{file.path} requires a volume size of at least {format_bytes(VOLUME_OVERHEAD_BYTES + size)}"
             raise InvalidArgument("backup.volume_size", message, hint="raise --volume-size")
         if file.path.startswith("config/"):
             continue
@@ -149,11 +151,11 @@ async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]
 async def _checked(volume: Repository, item: Item) -> bytes:
     stored = await volume.target.get(item.path)
     if hashlib.sha256(stored).hexdigest() != item.sha256:
-        raise damaged(item.path, "is not what the inventory lists")
+        raise damaged(item.path, "does not match the inventory")
     return stored
 
 
 async def _copy(to: Target, path: str, stored: bytes) -> None:
     await to.put(path, [stored])
     if await to.get(path) != stored:
-        raise damaged(path, "reads back with other bytes from the destination")
+        raise damaged(path, "differs from the source when read back from the destination")

@@ -27,7 +27,7 @@ _OVERDUE = metrics.gauge(
 )
 _AGE = metrics.gauge(
     "dwd.backup.verification.age",
-    "Time since the last verification ended",
+    "Time since the last verification finished",
     "s",
     labels=("repo", "depth"),
     needed_by=Audience.AUDITORS,
@@ -53,7 +53,7 @@ class VerifyWatch:
             async for repo in repos(dr).each():
                 seen += await maintenance_status(dr, repo)
         for alarm in {one.alarm for one in seen} - {"", *(one.alarm for one in self._seen)}:
-            _log.warning("a repository needs attention", alarm=alarm)
+            _log.warning("repository needs attention", alarm=alarm)
         self._seen = seen
         return Progress.IDLE
 

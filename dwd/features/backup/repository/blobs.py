@@ -84,8 +84,8 @@ class BlobWriter:
             await self._repository.index.refresh()
             found = await self._packs(blobs)
         if lacking := blobs - found.keys():
-            message = f"no pack holds the blob {min(lacking).hex()}"
-            raise Conflict("repository.blob_lacking", message, hint="verify the repository, and take a full backup")
+            message = f"no pack contains blob {min(lacking).hex()}"
+            raise Conflict("repository.blob_lacking", message, hint="verify the repository, then take a full backup")
         held: Counter[str] = Counter()
         for place in found.values():
             held[place.pack] += place.length

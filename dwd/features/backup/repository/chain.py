@@ -61,7 +61,7 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
             damage.append(error)
             continue
         if before[0] == number - 1 and before[1] and link.previous not in {"", before[1]}:
-            damage.append(damaged(paths[number - 1], f"is not the manifest that {path} follows"))
+            damage.append(damaged(paths[number - 1], f"does not match the predecessor recorded in {path}"))
         before = (number, digest)
         if isinstance(link, Manifest):
             manifests.append(link)
@@ -99,7 +99,9 @@ async def append(repository: Repository, draft: Manifest, known: int = 0) -> Man
         manifest = replace(draft, number=newest + 1, previous=previous)
         if await _put(repository, manifest):
             return manifest
-    raise Busy("repository.contended", "other backups keep taking the next number", hint="try again")
+    raise Busy(
+        "repository.contended", "cannot allocate a backup number because of concurrent backups", hint="try again"
+    )
 
 
 async def retire(repository: Repository, number: int) -> None:

@@ -68,7 +68,7 @@ def read_identity(path: Path) -> Identity:
     try:
         return parse_identity(read_keys(path).decode())
     except OSError as error:
-        raise InvalidArgument("repository.bad_identity", f"{path} cannot be read: {error.strerror}") from error
+        raise InvalidArgument("repository.bad_identity", f"cannot read {path}: {error.strerror}") from error
 
 
 def wrap(recipient: str, secret: bytes) -> bytes:
@@ -95,5 +95,5 @@ def _parsed(prefix: str, text: str, what: str) -> bytes:
 
 
 def _malformed(what: str) -> InvalidArgument:
-    hint = "`dwctl backup keygen FILE` writes an identity and prints its recipient"
-    return InvalidArgument(f"repository.bad_{what}", f"this is no {what}, or it is mistyped", hint=hint)
+    hint = "run `dwctl backup keygen FILE` to create an identity and print its recipient"
+    return InvalidArgument(f"repository.bad_{what}", f"invalid or mistyped {what}", hint=hint)

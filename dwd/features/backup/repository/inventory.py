@@ -67,6 +67,6 @@ def check_bytes(key: RepositoryKey, path: str, stored: bytes) -> None:
             end = place.offset + place.length
             _ = key.unbox(path, memoryview(stored)[place.offset : end], context=BLOB_CONTEXT + place.blob)
         if end != len(stored):
-            raise damaged(path, "has bytes behind its end")
+            raise damaged(path, "has unexpected trailing bytes")
     else:
         _ = key.unseal(path, stored)

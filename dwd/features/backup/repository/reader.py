@@ -28,8 +28,8 @@ from dwd.features.backup.repository.spool import Spool
 from dwd.features.backup.repository.view import View
 from dwd.meta.core.control.rows import Standing
 
-_HINT = "`dwctl backup list` shows what can be restored"
-_END_HINT = f"an idle archive grows only every five minutes, and `--at latest` takes its newest state; {_HINT}"
+_HINT = "run `dwctl backup list` to see what can be restored"
+_END_HINT = f"an idle archive advances only every five minutes; pass `--at latest` for its newest state, or {_HINT}"
 
 
 class Reader:
@@ -52,7 +52,7 @@ class Reader:
             link, _ = await read_link(self.repository, path)
             if isinstance(link, Manifest):
                 return link
-        raise NotFound("repository.no_such_backup", f"there is no backup {backup[:40]!r}", hint=_HINT)
+        raise NotFound("repository.no_such_backup", f"backup {backup[:40]!r} not found", hint=_HINT)
 
     async def windows(self, policy: str = "") -> list[Window]:
         """Returns what the names of the files promise, by policy and time. A backup alone is a window of one stamp."""
@@ -83,16 +83,16 @@ class Reader:
         """Returns the pages of a backup, checked against its Merkle root."""
         tree = await self.repository.tree(manifest.tree)
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
-            raise damaged(manifest.tree, f"does not have the Merkle root that {manifest.path} names")
+            raise damaged(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return tree
 
     async def view(self, manifest: Manifest, stamp: Stamp | None = None) -> View:
         """Returns the state at a backup's cut, or at a later stamp. Raises NotFound repository.not_covered, Corrupt."""
         stamp = manifest.cut if stamp is None else stamp
         if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
-            raise _not_covered(f"backup {manifest.id} is of {_time(manifest.cut)}")
+            raise _not_covered(f"backup {manifest.id} was taken at {_time(manifest.cut)}")
         if stamp > manifest.cut and await is_ended(self.repository, manifest):
-            raise _not_covered(f"backup {manifest.id} of {_time(manifest.cut)} is kept without later changes")
+            raise _not_covered(f"the changes after backup {manifest.id} ({_time(manifest.cut)}) were pruned")
         tree, changes = await self.tree(manifest), Spool(self.repository.scratch)
         packs, control, named = set(tree.packs), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
@@ -133,7 +133,7 @@ class Reader:
                 end, holes = await reach(self.repository, manifest, stamp)
                 if end < stamp and stamp_ms(end) == stamp_ms(stamp) and not holes:
                     return await self.view(manifest, end)
-        raise next(iter([*errors, *chain.damage]), _not_covered("no backup of this scope is so old"))
+        raise next(iter([*errors, *chain.damage]), _not_covered("no backup of this scope is old enough"))
 
     async def latest(self, *, policy: str = "", scope: Scope | None = None) -> tuple[Manifest, Stamp]:
         """Returns the newest state. Raises NotFound, and Corrupt if damage may hide a newer one."""
@@ -148,7 +148,9 @@ class Reader:
         reaches = [(one, *await reach(self.repository, one)) for one in candidates]
         manifest, stamp, holes = max(reaches, key=lambda one: one[1])
         if holes:
-            holes[0].hint = f"put the file back, or restore to a time before {_time(stamp)} or to backup {manifest.id}"
+            holes[0].hint = (
+                f"recover the file from a copy, or restore to a time before {_time(stamp)} or to backup {manifest.id}"
+            )
             raise holes[0]
         return manifest, stamp
 
@@ -188,7 +190,7 @@ def _newest_of_each(manifests: Sequence[Manifest]) -> list[Manifest]:
 
 
 def _not_covered(why: str, hint: str = _HINT) -> NotFound:
-    return NotFound("repository.not_covered", f"that time cannot be restored: {why}", hint=hint)
+    return NotFound("repository.not_covered", f"cannot restore to that time: {why}", hint=hint)
 
 
 def _time(stamp: Stamp) -> str:

@@ -95,8 +95,8 @@ class Repository:
         """Raises SafetyRefused unless this cluster is the one that may write now."""
         config = await self.reload()
         if config.owner != cluster:
-            message = f"the repository is written by cluster {config.owner}; this cluster may only read it"
-            hint = "use another location, or take the repository over if that cluster is gone"
+            message = f"the repository is owned by cluster {config.owner} and is read-only for this cluster"
+            hint = "use another location, or take over the repository if that cluster no longer exists"
             raise SafetyRefused("repository.not_owner", message, hint=hint, file=config.path)
 
     async def take_over(self, cluster: str) -> None:
@@ -178,7 +178,7 @@ class Repository:
     async def _configure(self, changed: Config) -> None:
         config = replace(changed, generation=changed.generation + 1)
         if not await _put_config(self.target, self.key, config):
-            raise Conflict("repository.changed", f"somebody else wrote {config.path} meanwhile", hint="try again")
+            raise Conflict("repository.changed", f"another writer created {config.path} concurrently", hint="try again")
         self.config = config
 
 
@@ -203,7 +203,7 @@ async def create_repository(
         for one in dict.fromkeys([*recipients, *escrow])
     )
     config = Config(generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days)
-    hint = "choose an empty place, or open the repository there with one of its identities"
+    hint = "choose an empty location, or open the existing repository with one of its identities"
     taken = AlreadyExists("repository.exists", "the location is not empty", hint=hint)
     async for file in target.files():
         if not file.path.startswith("partial/"):
@@ -223,8 +223,8 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
     config = await read_config(target)
     found, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
     if fingerprint not in {"", found} or (pins and found not in pins):
-        message = f"{config.path} has the fingerprint {found}, which is not the pinned one"
-        hint = "check the location; if it is right, somebody replaced the repository"
+        message = f"{config.path} has fingerprint {found}, which does not match the pinned fingerprint"
+        hint = "check the location; if it is correct, the repository has been replaced"
         raise Corrupt("repository.wrong_fingerprint", message, hint=hint, file=config.path)
     # A drill hands the repository's own secret to its scratch cluster in the form of an identity.
     tried = (
@@ -233,8 +233,10 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
     for secret in tried:
         if secret is not None and (opened := RepositoryKey(secret)).public == config.public:
             return Repository(target, opened, config, scratch)
-    hint = "use the identity of one of: " + ", ".join(one.recipient for one in config.recipients)
-    raise PermissionDenied("repository.wrong_key", f"this key does not open {config.path}", hint=hint, file=config.path)
+    hint = "use the identity of one of these recipients: " + ", ".join(one.recipient for one in config.recipients)
+    raise PermissionDenied(
+        "repository.wrong_key", f"this key cannot decrypt {config.path}", hint=hint, file=config.path
+    )
 
 
 async def read_config(target: Target) -> Config:
@@ -245,7 +247,9 @@ async def read_config(target: Target) -> Config:
     path = numbered("config", generation or 1)
     if not generation:
         hint = "check the location; a directory must be mounted on every node"
-        raise NotFound("repository.none", f"there is no repository here: {path} is missing", hint=hint, file=path)
+        raise NotFound(
+            "repository.none", f"no repository found at this location: {path} is missing", hint=hint, file=path
+        )
     stored = await target.get(path, 0, CONFIG_BYTES_MAX)
     try:
         config = from_json(Config, bytes(body_of(path, stored)[:-SIGNATURE_BYTES]))
@@ -257,21 +261,23 @@ async def read_config(target: Target) -> Config:
 
 async def _check_fit(target: Target, lock_days: int) -> None:
     if lock_days and not await target.can_retain():
-        hint = "use a bucket that was made with object lock, or ask for no lock"
-        raise InvalidArgument("repository.no_lock", "this target cannot lock its files", hint=hint)
+        hint = "use a bucket created with object lock, or do not request a lock"
+        raise InvalidArgument("repository.no_lock", "this target does not support object lock", hint=hint)
     probe = f"partial/{secrets.token_hex(16)}"
     _ = await target.put(probe, [HEAD])
     overwrites = await target.put(probe, [HEAD])
     with suppress(PermissionDenied):  # a key that may not delete is good enough for backups
         await target.delete(probe)
     if overwrites:
-        hint = "use a server that honours If-None-Match on PUT"
-        raise InvalidArgument("repository.overwrites", "this target replaces files that it must keep", hint=hint)
+        hint = "use a server that supports If-None-Match on PUT"
+        raise InvalidArgument(
+            "repository.overwrites", "this target does not prevent existing files from being overwritten", hint=hint
+        )
 
 
 async def _put_config(target: Target, key: RepositoryKey, config: Config) -> bool:
     if not 0 < len(config.recipients) <= RECIPIENTS_MAX:
-        raise InvalidArgument("repository.recipients", f"a repository has 1 to {RECIPIENTS_MAX} recipients")
+        raise InvalidArgument("repository.recipients", f"a repository must have 1 to {RECIPIENTS_MAX} recipients")
     signed = key.sign(config.path, HEAD + to_json(config))
     return await target.put(config.path, [signed]) or await target.get(config.path) == signed
 

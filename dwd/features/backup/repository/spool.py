@@ -49,10 +49,12 @@ class ScratchDatabase:
                 found = work(connection)
                 _ = connection.execute("COMMIT")
             except OSError as error:
-                raise translated(error, f"writing in {self._directory}") from error
+                raise translated(error, f"writing to {self._directory}") from error
             except apsw.Error as error:
-                message = f"a scratch table in {self._directory} failed: {error}"
-                raise StorageFailed("repository.scratch", message, hint="make room there and try again") from error
+                message = f"temporary table in {self._directory} failed: {error}"
+                raise StorageFailed(
+                    "repository.scratch", message, hint="free up space in that directory and try again"
+                ) from error
             self._connection = connection
             return found
 
@@ -109,6 +111,8 @@ class Spool:
 
     def _same(self, db: apsw.Connection) -> apsw.Connection:
         if self._used is not None and self._used is not db:
-            raise StorageFailed("repository.scratch", "an earlier failure lost a scratch table", hint="try again")
+            raise StorageFailed(
+                "repository.scratch", "a temporary table was lost in an earlier failure", hint="try again"
+            )
         self._used = db
         return db

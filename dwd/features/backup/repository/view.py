@@ -98,7 +98,7 @@ class View:
         await index.refresh()
         if (data := await self._from_known(block, failed)) is not None:
             return data
-        nowhere = damaged(self.manifest.path, f"names the blob {block.blob.hex()}, which no pack holds")
+        nowhere = damaged(self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack")
         raise next(iter([*failed.values(), *unreadable]), nowhere)
 
     async def _from_known(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
@@ -114,7 +114,7 @@ class View:
     def _opened(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
         data = self._repository.key.unbox(place.pack, box, context=BLOB_CONTEXT + block.blob)
         if (len(data), crc32c(data)) != (block.length, block.crc32c):
-            raise damaged(place.pack, f"holds other bytes for the blob {block.blob.hex()} than its version says")
+            raise damaged(place.pack, f"has data for blob {block.blob.hex()} that does not match the object version")
         return data
 
     async def _batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:

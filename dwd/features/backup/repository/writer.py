@@ -104,7 +104,7 @@ class Writer:
         await self._check_present("packs/", packs)
         for path in (await self.repository.condemned()).intersection([*pages, *packs]):
             if path.startswith("packs/"):
-                raise damaged(path, "was found damaged by a verification")
+                raise damaged(path, "was marked as damaged by a verification")
             _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
         await self.repository.check_owner(self._cluster)
         draft = Manifest(
@@ -135,7 +135,7 @@ class Writer:
     async def ship(self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None) -> None:
         """Archives changes, in the order of the history, after their blobs were put. It can be repeated."""
         if segment.last < segment.after or (changes and segment.last == segment.after):
-            raise InvalidArgument("repository.bad_segment", f"the positions of {segment.path} do not rise")
+            raise InvalidArgument("repository.bad_segment", f"the positions in {segment.path} are not increasing")
         await self.blobs.flush()
         packs = await self.blobs.packs_of(_blobs_of(one.after for one in changes if one.after is not None))
         control = self._controls.get((segment.policy, segment.hold), Stamp(0))
@@ -147,7 +147,7 @@ class Writer:
         await self._check_still_owner()
         for pack in packs if self.repository.config.generation != self._generation else ():
             if not await self.blobs.is_usable(pack):
-                raise Busy("repository.pruned_meanwhile", f"{pack} was pruned meanwhile", hint="try again")
+                raise Busy("repository.pruned_meanwhile", f"{pack} was pruned in the meantime", hint="try again")
         await self._store_at(segment.path, plain)
         await self._retain([segment.path, *packs], max([segment.watermark, *(one.stamp for one in changes)]))
 

@@ -86,8 +86,10 @@ async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None =
         if record and record.value.ended_unix_ms:
             continue
         if attempt.untracked:
-            message = f"what clients deleted since {job_name(attempt.job)} is no longer known: {attempt.untracked}"
-            raise SafetyRefused("restore.untracked", message, hint="pass --fresh, which brings deleted objects back")
+            message = f"client deletions since {job_name(attempt.job)} are no longer tracked: {attempt.untracked}"
+            raise SafetyRefused(
+                "restore.untracked", message, hint="pass --fresh, which also restores the deleted objects"
+            )
         found = replace(found, tracker=found.tracker or attempt.tracker)
         found = replace(found, jobs=(*found.jobs, attempt.job), started=found.started or attempt.created)
         found = replace(found, ran=(*found.ran, (attempt.created, row.updated if row else attempt.created)))
@@ -156,7 +158,7 @@ class AttemptSweeper:
             if newer >= RESTORES_MAX:
                 why = f"only the last {RESTORES_MAX} unfinished restores are tracked"
             elif await self._is_full(first):
-                why = f"they deleted more than {DELETIONS_MAX:,} versions in one shard"
+                why = f"clients deleted more than {DELETIONS_MAX:,} versions in one shard"
             else:
                 return
             await _attempts(dr).put(numbered(first.job), replace(first, untracked=why))

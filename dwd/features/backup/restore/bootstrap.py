@@ -65,7 +65,7 @@ class BootstrapWorker:
             repo = Repo(location=spec.location, read_only=True, added_unix_ms=dr.clock.unix_ms(), added_by="init")
             await repos(dr).put(ORIGIN, repo, secret=spec.secret)
             job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))
-            _log.info("the cluster restores itself", job=job_name(job), location=spec.location)
+            _log.info("started restoring the cluster from a backup", job=job_name(job), location=spec.location)
         if kept := await pendings(dr).find(ORIGIN):  # a short restore has removed it already
             await pendings(dr).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
         self._begun()

@@ -87,8 +87,8 @@ async def record_of(dr: DrContext, job: JobId) -> Restoration:
     """Raises NotFound unless the job is a restore that has chosen its instant."""
     kept = await restorations(dr).find(numbered(job))
     if kept is None:
-        message = f"there is no record of a restore by job {job_name(job)}"
-        raise NotFound("restore.no_record", message, hint="`dwctl job list --all` shows the jobs")
+        message = f"no restore record found for job {job_name(job)}"
+        raise NotFound("restore.no_record", message, hint="run `dwctl job list --all`")
     return kept.value
 
 

@@ -95,8 +95,8 @@ class InstantRestores:
                     view = await self.sources.state(attempt.job, attempt.arguments)
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
-                    message = "the version is missing, and is newer than the backup of an unfinished restore"
-                    raise Unavailable("restore.not_here_yet", message, hint="finish the restore, or give it up")
+                    message = "the version is missing and is newer than the backup used by an unfinished restore"
+                    raise Unavailable("restore.not_here_yet", message, hint="finish or abandon the restore")
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
@@ -197,8 +197,11 @@ def _locks_unknown(attempt: Attempt) -> Unavailable:
     """S3 clients show only the message, so that names the way out."""
     return Unavailable(
         "restore.locks_unknown",
-        f"the backup of the unfinished restore {job_name(attempt.job)} cannot be read, so its locks are unknown;"
-        " an operator can attach its repository again, or give the restore up by starting it with --versions none",
+        (
+            f"cannot read the backup of unfinished restore {job_name(attempt.job)}, so its object locks are "
+            "unknown; an operator can attach the repository again, or abandon the restore by starting it with "
+            "--versions none"
+        ),
         hint="see `dwctl backup repo list`",
     )
 

@@ -87,12 +87,12 @@ class RestoreKind:
             if spec.versions is not VersionChoice.NONE or not is_unreadable or not await self._is_unfinished(spec):
                 raise
             if spec.accounts or spec.connect:
-                error.hint = "to give the restore up without its backup, leave out --accounts and --connect"
+                error.hint = "to abandon the restore without its backup, omit --accounts and --connect"
                 raise
             return JobPlan(
                 steps=(GIVE_UP,),
-                lines=(f"give up the unfinished restore from repository {spec.repo}; what it has placed stays",),
-                warnings=("missing versions and settings stay missing, and their locks no longer hold",),
+                lines=(f"abandon the unfinished restore from repository {spec.repo}; data already restored is kept",),
+                warnings=("missing versions and settings will not be restored, and their locks no longer apply",),
                 estimates=(f"the backup cannot be used: {error.message}",),
             )
 
@@ -136,7 +136,7 @@ class RestoreKind:
 
     async def verify(self, job: RunningJob) -> None:
         if GIVE_UP in job.plan.steps:
-            job.conclude("the restore was given up without its backup, so versions and settings may be missing")
+            job.conclude("the restore was abandoned without its backup, so versions and settings may be missing")
             return
         record = await history.record_of(self._dr, job.id)
         proof = record.proof
@@ -144,37 +144,46 @@ class RestoreKind:
         whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
         if proof is None or record.manifest_root not in {"", proof.saved_root}:
             raise Corrupt(
-                "restore.unproven", "the saved rows do not have the manifest's root", hint="verify the backup"
+                "restore.unproven",
+                "the backed-up metadata does not match the root hash in the manifest",
+                hint="verify the backup",
             )
         if whole and proof.restored_root != proof.saved_root:
-            raise Corrupt("restore.unproven", "what was read back does not have the saved root", hint="restore again")
+            raise Corrupt(
+                "restore.unproven",
+                "the restored data does not match the root hash of the backup",
+                hint="run the restore again",
+            )
         for attempt in (*record.earlier.jobs, job.id):
             await attempts.end(self._dr, attempt)
         await self._keep(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
         await history.trim(self._dr)
         if proof.unsaved:
             message = (
-                f"all is restored but {proof.unsaved:,} versions that were unreadable when they were backed up,"
-                f" such as {', '.join(proof.unsaved_names)}"
+                f"restored everything except {proof.unsaved:,} versions that were unreadable at backup time, "
+                f"such as {', '.join(proof.unsaved_names)}"
             )
             raise Corrupt(
                 "restore.incomplete",
                 message,
-                hint="restore those keys from another backup; --overwrite gets past delete markers",
+                hint="restore those keys from another backup; pass --overwrite if delete markers hide them",
             )
         result = (
-            f"restored the state of {time_of(record.recovered)}; versions read back and proven: {proof.proven:,}"
-            f" ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
+            f"restored the state as of {time_of(record.recovered)}; versions read back and verified: "
+            f"{proof.proven:,} ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
         )
         if not whole:
-            result += f"; changed by clients meanwhile: {proof.spared:,}, present ones kept instead: {proof.kept:,}"
-            result += f", conflict records left out: {proof.left_out:,}"
+            result += f"; changed by clients: {proof.spared:,}, existing versions kept: {proof.kept:,}"
+            result += f", conflict records skipped: {proof.left_out:,}"
         if record.deleted_locked:
-            result += f"; versions that are LOCKED in the backup, but deleted meanwhile: {record.deleted_locked:,}"
-            result += " (another restore brings them back)"
+            result += (
+                "; versions that are LOCKED in the backup but were deleted during the restore: "
+                f"{record.deleted_locked:,}"
+            )
+            result += " (restore again to recover them)"
         if proof.repaired:
             result += f"; unreadable versions repaired: {proof.repaired:,}"
-        _log.info("restore proven", job=job_name(job.id), repo=record.repo, backup=record.backup)
+        _log.info("restore verified", job=job_name(job.id), repo=record.repo, backup=record.backup)
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -257,13 +266,17 @@ class RestoreKind:
         try:
             newest = await named_key_states(await self._sources.reader(source.spec.repo), source.view.manifest)
         except (Corrupt, NotFound, VersionRefused) as error:
-            settings.notes.append(f"named keys that were disabled after the instant are not known: {error.message}")
+            settings.notes.append(
+                f"cannot determine which named keys were disabled after the restore point: {error.message}"
+            )
             return control
         keys = dict(control.named_keys)
         for name, status in newest.items():
             if name in lacking and keys[name] is Standing.ENABLED is not status:
                 keys[name] = status
-                settings.notes.append(f"named key {name} was disabled later, and stays so: `dwctl keyring enable`")
+                settings.notes.append(
+                    f"named key {name} was disabled later and remains disabled: see `dwctl keyring enable`"
+                )
         return replace(control, named_keys=tuple(keys.items()))
 
     async def _walk(self, job: RunningJob, source: Source) -> None:
@@ -313,7 +326,7 @@ class RestoreKind:
         dr, settings, name, origin = self._dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)
         if (row := await self._find(name)) is None and not owner:
-            settings.notes.append(f"bucket {name} goes to the user {STRAY_OWNER}: its settings were not archived yet")
+            settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: its settings were not archived yet")
             stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
             await self._carry_out(job, settings.bucket(stray), settings)
             row = await self._find(name)
@@ -350,14 +363,14 @@ class RestoreKind:
 
 def _being_deleted(row: BucketRow) -> Busy:
     """The step is repeated until the deletion has ended, which may be by a refusal."""
-    return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="the restore waits for that")
+    return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="wait for it to finish")
 
 
 def _with_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
     """Counts in what the repository says of a batch, and logs the versions that lack their bytes."""
     unsaved = [item for item in batch if item.saved.unsaved and not item.left_out]
     for item in unsaved:
-        _log.error("a version was saved without its bytes", bucket=item.bucket, key=item.slot.key)
+        _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
     return replace(
         proof,
         saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),

@@ -69,22 +69,22 @@ async def plan_restore(source: Source) -> JobPlan:
     found = await _survey(source)
     empty = not found.versions and not found.unsaved and spec.versions is not VersionChoice.NONE
     if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
-        message = f"{_place(spec.scope)} held nothing to restore at {time_of(view.stamp)}"
-        raise NotFound("restore.not_in_backup", message, hint="name an earlier time with --at")
+        message = f"nothing to restore in {_place(spec.scope)} as of {time_of(view.stamp)}"
+        raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
     estimates = (
-        f"the state of {time_of(view.stamp)}, from backup {view.manifest.id} of {_place(view.manifest.scope)}",
-        f"buckets to be made: {made:,}",
+        f"state as of {time_of(view.stamp)}, from backup {view.manifest.id} of {_place(view.manifest.scope)}",
+        f"buckets to create: {made:,}",
         *_findings(spec, found),
         *await _duration(source, found),
         *shortened(settings.notes),
     )
     warnings: tuple[str, ...] = (
-        ("access keys and tokens that were revoked since then work again, and so do grants, holders and exemptions",)
+        ("access keys, tokens, grants, key holders and exemptions that were revoked since then become valid again",)
         if spec.accounts
         else ()
     )
     if source.earlier.jobs:
-        again = f"this goes on from {job_name(source.earlier.jobs[0])}: what clients changed or deleted since stays so"
+        again = f"this resumes {job_name(source.earlier.jobs[0])}: client changes and deletions since then are kept"
         warnings = (*warnings, f"{again}, unless you pass --fresh")
     total = found.size if found.whole else view.manifest.object_bytes
     lines = tuple(_lines(spec))
@@ -94,8 +94,10 @@ async def plan_restore(source: Source) -> JobPlan:
 def require_restorable(view: ControlView, bucket: str) -> None:
     """Raises for a bucket into which this region cannot simply write."""
     if view.pact(bucket):
-        message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would pass them by"
-        raise SafetyRefused("restore.strong", message, hint="restore beside it with --to-bucket, or turn `strong` off")
+        message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would bypass that vote"
+        raise SafetyRefused(
+            "restore.strong", message, hint="restore to another bucket with --to-bucket, or turn `strong` off"
+        )
     if (federation := view.federation()) and not (settings := view.replication(bucket)).holds_all(federation.own):
         raise elsewhere(federation, settings, bucket)
 
@@ -103,7 +105,7 @@ def require_restorable(view: ControlView, bucket: str) -> None:
 def shortened(notes: Sequence[str]) -> tuple[str, ...]:
     """Truncates the notes to fit into a plan or a record."""
     more = len(notes) - NOTES_MAX
-    return (*notes[:NOTES_MAX], f"and {more:,} more such notes") if more > 0 else tuple(notes)
+    return (*notes[:NOTES_MAX], f"and {more:,} more notes") if more > 0 else tuple(notes)
 
 
 async def _survey(source: Source) -> _Survey:
@@ -176,54 +178,75 @@ async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
             began = clock.monotonic()
             await for_each_concurrent(found.sample, read, at_once=BLOCKS_AT_ONCE)
     except TimeoutError:
-        return (f"the repository gave no {len(found.sample)} blocks in {SURVEY_SECONDS:.0f} s, so no time is known",)
+        return (
+            (
+                f"no time estimate: could not read {len(found.sample)} blocks from the repository in "
+                f"{SURVEY_SECONDS:.0f} s"
+            ),
+        )
     except Corrupt as error:  # a new cluster has nobody to hear a refusal, so the job has to report the damage
-        return (f"the repository is damaged, and the restore fails if it needs this: {error.message}",)
+        return (f"the repository is damaged; the restore will fail if it needs this file: {error.message}",)
     rate = sum(block.length for block in found.sample) / max(clock.monotonic() - began, 1e-6)
     taking = format_duration(max(1.0, found.fetched_bytes / rate))
     fetched = format_bytes(found.fetched_bytes)
-    return (f"{fetched} of blocks take {taking} at the measured {format_bytes(int(rate))}/s; storing comes on top",)
+    return (
+        (
+            f"reading {fetched} of blocks takes {taking} at the measured {format_bytes(int(rate))}/s, plus the time "
+            "to write them"
+        ),
+    )
 
 
 def _lines(spec: RestoreSpec) -> Iterator[str]:
     where = "in place" if spec.target == spec.scope else f"to {_place(spec.target)}"
     yield f"restore {_place(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
     if spec.overwrite:
-        yield "saved objects replace present ones; buckets with versions keep those as older versions"
+        yield "restored objects replace existing ones; versioned buckets keep the existing ones as older versions"
     else:
-        yield "only what is missing comes back; nothing present is replaced"
-    yield "versions that are present but cannot be read get their saved bytes again"
-    yield "keys that the backup lacks stay, and so does whatever clients write or delete during the restore"
+        yield "only missing data is restored; existing objects are not replaced"
+    yield "existing versions that are unreadable are repaired from the backup"
+    yield "keys that are not in the backup are kept, as are client writes and deletions during the restore"
     if spec.at is not None:
-        yield "the time goes by the clock of each shard's leader, so allow for the difference between those clocks"
+        yield "the restore point uses the clock of each shard's leader, so allow for clock skew"
     if spec.connect:
-        yield "remotes, lifecycle rules, notifications, access logs, channels and sinks come back, and act at once"
+        yield (
+            "remotes, lifecycle rules, notifications, access logs, channels and sinks are restored and take "
+            "effect immediately"
+        )
 
 
 def _findings(spec: RestoreSpec, found: _Survey) -> Iterator[str]:
     if not found.whole:
-        yield f"only the first {found.versions:,} versions were looked at: ALL FIGURES BELOW MAY BE HIGHER"
-    yield f"saved versions: {found.versions:,} ({format_bytes(found.size)}); to be written: {found.missing:,}"
+        yield f"only the first {found.versions:,} versions were checked: ALL FIGURES BELOW MAY BE HIGHER"
+    yield f"versions in the backup: {found.versions:,} ({format_bytes(found.size)}); to be written: {found.missing:,}"
     if found.lost:
         size, newest = format_bytes(found.lost_bytes), time_of(Stamp(found.lost_newest))
-        yield f"present objects that are LOST FOR GOOD: {found.lost:,} ({size}), the newest written at {newest}"
+        yield (
+            f"existing objects that will be PERMANENTLY LOST: {found.lost:,} ({size}), the newest written at {newest}"
+        )
     if found.hidden:
-        fate = "become older versions" if spec.overwrite else "stay; --overwrite brings the saved ones to the front"
-        yield f"keys that were changed or deleted since: {found.hidden:,}; their present states {fate}"
+        fate = (
+            "become older versions"
+            if spec.overwrite
+            else "are kept; pass --overwrite to make the restored versions current"
+        )
+        yield f"keys changed or deleted since then: {found.hidden:,}; their current versions {fate}"
     if found.deleted:
-        yield f"versions that clients deleted since this restore was first started, and STAY DELETED: {found.deleted:,}"
+        yield (
+            f"versions that clients deleted since this restore first started and that STAY DELETED: {found.deleted:,}"
+        )
     if found.unsaved:
-        yield f"versions that were unreadable when they were backed up, and DO NOT COME BACK: {found.unsaved:,}"
+        yield f"versions that were unreadable at backup time and CANNOT BE RESTORED: {found.unsaved:,}"
     if found.unlocked:
-        yield f"versions that come back WITHOUT THEIR LOCKS, as the bucket has no object lock: {found.unlocked:,}"
+        yield f"versions restored WITHOUT THEIR LOCKS because the bucket has no object lock: {found.unlocked:,}"
     if found.conflicts:
-        yield f"conflict records left out: {found.conflicts:,}; --versions conflicts restores them as objects"
-    needed = ["that of the repository, which this cluster has"]
+        yield f"conflict records skipped: {found.conflicts:,}; pass --versions conflicts to restore them as objects"
+    needed = ["the repository key, which this cluster has"]
     if named := sorted(found.named_keys - {""}):
-        needed.append(f"the named keys {', '.join(named[:NOTES_MAX])}, which are made anew where they are missing")
+        needed.append(f"the named keys {', '.join(named[:NOTES_MAX])}, which are created if missing")
     if found.customers:
-        needed.append(f"the customers' own, to read {found.customers:,} of the versions")
-    yield f"keys needed: {'; '.join(needed)}"
+        needed.append(f"customer-provided keys (SSE-C), to read {found.customers:,} of the versions")
+    yield f"encryption keys needed: {'; '.join(needed)}"
 
 
 def _place(scope: Scope) -> str:

@@ -28,8 +28,8 @@ PENDING = "restore.pending"
 PREFIX = "restore: "
 """Every line for the status begins so."""
 _NO_RECORDS = (
-    "this backup holds no alert channels, rule changes, SIEM sinks, grants, frameworks, settings of buckets"
-    " (such as auditing) or backup policies: set them again"
+    "this backup contains no alert channels, rule overrides, SIEM sinks, grants, frameworks, bucket settings "
+    "(such as auditing) or backup policies: configure them again"
 )
 
 
@@ -51,14 +51,15 @@ def why_pending(dr: DrContext) -> str:
     if not dr.meta.view.has_records(PENDING):
         return ""
     if running := _running(dr):
-        return f"{_under_way(running[0])}; this cluster is not complete yet"
+        return f"{_under_way(running[0])}; this cluster is not fully restored yet"
     for kept in pendings(dr).known(dr.meta.view):
         if kept.value.begun:
             return (
-                f"the restore of this cluster ended unfinished; see `dwctl job list --all`, then `{kept.value.command}`"
+                "the restore of this cluster did not finish; see `dwctl job list --all`, then run "
+                f"`{kept.value.command}`"
             )
         nodes = counted(kept.value.nodes, "node")
-        return f"this cluster is empty until its layout has {nodes}; see dr.founding in `dwctl worker list`"
+        return f"this cluster stays empty until its layout has {nodes}; see dr.founding in `dwctl worker list`"
     return ""
 
 
@@ -77,8 +78,8 @@ def status_lines(dr: DrContext) -> Iterator[str]:
     yield from (PREFIX + _under_way(row) for row in _running(dr))
     for job in sorted({one.job for one in outstanding(dr)} - {row.job for row in _running(dr)}):
         yield (
-            f"{PREFIX}{job_name(job)} ended unfinished, so versions may be missing;"
-            " start it again, with --versions none to give it up"
+            f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
+            "--versions none to abandon it)"
         )
     if held := paused_summary(row.path for row in dr.meta.view.records(f"{PAUSED}/")):
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
@@ -97,7 +98,7 @@ def _running(dr: DrContext) -> list[JobRow]:
 
 
 def _under_way(row: JobRow) -> str:
-    return f"{job_name(row.job)} is {row.state.name.lower()}, at the step '{row.step_name}'"
+    return f"{job_name(row.job)} is {row.state.name.lower()} at step '{row.step_name}'"
 
 
 def _is_whole(spec: RestoreSpec) -> bool:
@@ -127,18 +128,20 @@ def _tasks(source: Source, control: SavedControl) -> Iterator[str]:
     if not spec.connect:
         held += [f"remote ({len(control.remotes):,})"] if control.remotes else []
         held += sorted({kind for bucket in control.buckets for kind, _ in bucket.documents if kind in ACTING})
-    resumed = f"; that resumes: {listed}" if (listed := ", ".join(filter(None, held))) else ""
-    yield f"once the old cluster is gone for good, run `dwctl backup take-over {spec.repo}`{resumed}"
+    resumed = f"; this resumes: {listed}" if (listed := ", ".join(filter(None, held))) else ""
+    yield f"when the old cluster is permanently shut down, run `dwctl backup take-over {spec.repo}`{resumed}"
     if control.records is None:
         yield (
-            "this backup is of one bucket, and holds nothing else" if source.view.manifest.scope.bucket else _NO_RECORDS
+            "this backup contains only one bucket and nothing else"
+            if source.view.manifest.scope.bucket
+            else _NO_RECORDS
         )
     else:
         yield from map(to_do, control.records.left_out)
     if spec.is_of_latest:
         yield (
-            f"check that the old cluster saved nothing after {time_of(source.view.stamp)}:"
-            " an older copy of a repository looks complete"
+            f"check that the old cluster backed up nothing after {time_of(source.view.stamp)}: an outdated "
+            "copy of a repository also looks complete"
         )
     for key, value in control.local_settings:
-        yield f"the setting {key} was {value}, which may not fit this cluster: see `dwctl settings set`"
+        yield f"setting {key} was {value}, which may not suit this cluster: see `dwctl settings set`"

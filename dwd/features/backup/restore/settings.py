@@ -77,7 +77,7 @@ class Settings:
                 yield from self._user(replace(user, keys=()) if self._spec.drill else user)
             yield from () if self._spec.drill else self._tokens(control)
         if self._spec.drill:
-            self.notes.append("a drill leaves out access keys, tokens, rules on access and frameworks")
+            self.notes.append("a drill does not restore access keys, tokens, access rules or frameworks")
         known = {user.name for user in control.users} if self.with_accounts else set()
         for bucket in control.buckets:
             name = self._spec.bucket_for(bucket.name)
@@ -85,7 +85,7 @@ class Settings:
             if bucket.created > self._source.earlier.settled or (row is None and self._spec.scope.bucket):
                 yield from self.bucket(bucket, owner_known=bucket.owner in known)
             elif row is None:
-                self.notes.append(f"bucket {name} was deleted since this restore was first started, and stays so")
+                self.notes.append(f"bucket {name} was deleted since this restore first started, and stays deleted")
             else:
                 self.require_owner(row, bucket.name, bucket.owner)
                 yield from self._documents(name, bucket, ACTING if self._spec.connect else ())
@@ -110,7 +110,7 @@ class Settings:
             if self._spec.connect:
                 yield remote_command(self._dr, remote)
             else:
-                self.notes.append(f"remote {remote.row.name} comes back only with --connect")
+                self.notes.append(f"remote {remote.row.name} is restored only with --connect")
 
     def named_key(self, name: str, status: Standing) -> Iterator[ControlCommand]:
         row = self._view.named_key(name)
@@ -128,7 +128,7 @@ class Settings:
         if self.is_new(row):
             policy = replace(saved.policy, profile=self._fitting(saved.policy, f"bucket {name}"))
             if self._view.user(saved.owner) is None and not owner_known:
-                self.notes.append(f"user {saved.owner}, who owns bucket {name}, is made without access keys")
+                self.notes.append(f"user {saved.owner}, the owner of bucket {name}, is created without access keys")
                 yield CreateUser(name=saved.owner)
             yield CreateBucket(
                 name=name,
@@ -144,7 +144,7 @@ class Settings:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
             yield from self._of_bucket(name, saved.settings)
         if LIFECYCLE in self._view.documents(name):
-            self.notes.append(f"the lifecycle rules of bucket {name} go by the old dates of what is restored")
+            self.notes.append(f"the lifecycle rules of bucket {name} use the original dates of the restored objects")
         kinds = self._kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
         yield from self._documents(name, saved, kinds)
 
@@ -161,7 +161,7 @@ class Settings:
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
         """Raises SafetyRefused where another user has taken the name. An operator may still choose anybody's bucket."""
         if row.owner != owner and (row.name == origin or self.is_new(row)):
-            message = f"bucket {row.name} belongs to another user now, {row.owner}"
+            message = f"bucket {row.name} now belongs to another user, {row.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
     def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
@@ -173,16 +173,20 @@ class Settings:
             if self._source.view.manifest.cluster == self._dr.cluster:
                 yield REPLICATION  # first, since it may say that the objects must stay in some regions
             elif REPLICATION in documents:
-                self.notes.append(f"bucket {name} comes without its replication settings, which name other regions")
+                self.notes.append(
+                    f"bucket {name} is restored without its replication settings, which refer to other regions"
+                )
             yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL))
             if not renamed:
                 yield from (BLOCK,) if self._spec.drill else _ACCESS
             elif documents.keys() & _ACCESS:
-                self.notes.append(f"bucket {name} is its owner's alone: the saved rules on access name another bucket")
+                self.notes.append(
+                    f"only the owner can access bucket {name}: the backed-up access rules refer to another bucket"
+                )
         if self._spec.connect:
             yield from ACTING
         elif new and (held := [kind for kind in ACTING if kind in documents]):
-            self.notes.append(f"bucket {name} gets its {', '.join(held)} only with --connect")
+            self.notes.append(f"the {', '.join(held)} configuration of bucket {name} is restored only with --connect")
 
     def _fitting(self, policy: Policy, what: str) -> str:
         """Returns the profile, or the automatic one where the devices here are too few for it."""
@@ -190,7 +194,7 @@ class Settings:
             if policy.profile not in {"", AUTO}:
                 self._dr.objects.blocks.validate(policy)
         except InvalidArgument:
-            self.notes.append(f"{what} falls back to the profile {AUTO}: {policy.profile} does not fit this cluster")
+            self.notes.append(f"{what} falls back to profile {AUTO}: {policy.profile} does not fit this cluster")
             return AUTO
         return policy.profile
 
@@ -200,7 +204,9 @@ class Settings:
             if name in classes and self._view.topology().setting(name):
                 continue
             if name in classes and is_remote_tier(value):
-                self.notes.append(f"{name} falls back to this cluster's devices: its depot is the original's")
+                self.notes.append(
+                    f"{name} falls back to this cluster's devices: its remote tier belongs to the original cluster"
+                )
             elif name in classes or name == DEFAULT_PROFILE.name:
                 edits.append(SettingEdit(key=name, value=self._fitting(Policy(profile=value), name)))
             else:
@@ -224,7 +230,9 @@ class Settings:
     def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
         if self._differs(user):
-            self.notes.append(f"user {user.name} has other rights here, so its access keys do not come back")
+            self.notes.append(
+                f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
+            )
             return
         if self.is_new(row):
             yield CreateUser(name=user.name, admin=user.admin)

@@ -123,7 +123,9 @@ class Source:
             query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
             answer = await self.dr.meta.following(partial(self._ask_first, query), deadline=self.dr.deadline())
             if self.job and not answer.watching:
-                raise Conflict(NO_TRACKER, "the restore has ended in a shard", hint="start it again")
+                raise Conflict(
+                    NO_TRACKER, "the restore is no longer active in one of the shards", hint="start the restore again"
+                )
             found += answer.found
         return found
 
@@ -164,6 +166,8 @@ async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
     if scope and not manifest.scope.covers(scope.bucket, scope.prefix):
         held = f"{manifest.scope.bucket}/{manifest.scope.prefix}"
         raise NotFound(
-            "restore.not_in_backup", f"backup {manifest.id} holds only {held}", hint="name that as the scope"
+            "restore.not_in_backup",
+            f"backup {manifest.id} contains only {held}",
+            hint="restrict the restore to that scope",
         )
     return await reader.view(manifest)

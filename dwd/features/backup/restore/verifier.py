@@ -72,7 +72,9 @@ class RestoreVerifier:
             elif there.earlier:
                 kept.append(item)
             else:
-                raise _unproven(item, "is missing" if there.content is None else "has another row than was saved")
+                raise _unproven(
+                    item, "is missing" if there.content is None else "has metadata that differs from the backup"
+                )
 
         await for_each_concurrent(zip(items, found, strict=True), judge, at_once=VERSIONS_AT_ONCE)
         if self._source.spec.overwrite:
@@ -104,7 +106,7 @@ class RestoreVerifier:
             saved = tuple(replace(block, blob=b"") for block in item.saved.blocks)
             if (back.inline, back.blocks, back.content.sealing) == (item.saved.inline, saved, item.content.sealing):
                 return back
-            what = "has other bytes than were saved"
+            what = "has data that differs from the backup"
         except (Corrupt, NotFound, Unavailable) as error:
             if isinstance(error, Unavailable) and not (error.fields.get(KNOWN_DOWN) and self._may_repair(there)):
                 raise Unavailable(error.code, f"{item} cannot be read back: {error.message}") from error
@@ -113,7 +115,7 @@ class RestoreVerifier:
         if again.touched:
             return None
         if again != there:
-            raise Unavailable("restore.moved", f"the blocks of {item} moved while they were read")
+            raise Unavailable("restore.moved", f"the blocks of {item} were moved while they were being read")
         if unreadable and self._may_repair(there):
             return await self._repair(item, there)
         raise _unproven(item, what)
@@ -131,8 +133,8 @@ class RestoreVerifier:
         if after.touched:
             return None
         if after.earlier:
-            raise _unproven(item, "cannot be read, and its shard refused the repair")
-        _log.warning("an unreadable version was repaired from a backup", bucket=item.bucket, key=item.slot.key)
+            raise _unproven(item, "cannot be read, and its shard rejected the repair")
+        _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
         self._repaired += 1
         return await self._checked(item, item.itself, after)
 
@@ -192,5 +194,5 @@ def _has_row(item: Item, there: InspectedVersion) -> bool:
 
 
 def _unproven(item: Item, what: str) -> DwError:
-    hint = "start the restore again, which repairs what cannot be read, or restore beside it with --to-bucket"
+    hint = "start the restore again to repair unreadable versions, or restore to another bucket with --to-bucket"
     return Corrupt("restore.unproven", f"{item} {what}", hint=hint)

@@ -87,7 +87,7 @@ class Report:
 
     def figures(self) -> list[tuple[str, Figure]]:
         """Returns the figures with their names."""
-        at_client = [("RTO at a client", self.client_rto)] if self.client_rto else []
+        at_client = [("Client RTO", self.client_rto)] if self.client_rto else []
         return [("RTO", self.rto), *at_client, ("RPO", self.rpo)]
 
     def longer_rto(self) -> Figure:
@@ -118,9 +118,13 @@ def broken_off(report: Report, result: Result, reason: str) -> Report:
 
 def with_undoing(report: Report, *, done: bool) -> Report:
     """Adds whether the real cluster is as it was. A drill that leaves something behind has failed."""
-    evidence = "control records no injection" if done else "the injection is still being undone: `dwctl drill list`"
+    evidence = (
+        "the control group has no record of an injected fault"
+        if done
+        else "the injected fault is still being reverted: see `dwctl drill list`"
+    )
     report = replace(
-        report, proof=(*report.proof, Check(claim="nothing injected stays", holds=done, evidence=evidence))
+        report, proof=(*report.proof, Check(claim="all injected faults are reverted", holds=done, evidence=evidence))
     )
     return report if done else replace(report, result=Result.FAILED, failures=(*report.failures, evidence))
 
@@ -136,4 +140,4 @@ def shown(seconds: float | None) -> str:
 
 
 def _refuted(report: Report) -> Iterator[str]:
-    return (f"not true: {one.claim} ({one.evidence})" for one in report.proof if not one.holds)
+    return (f"check failed: {one.claim} ({one.evidence})" for one in report.proof if not one.holds)

@@ -26,19 +26,21 @@ class ScenarioInfo:
 _FROM = ("repo", "policy")
 SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
     "full-restore": ScenarioInfo(does="restores the newest backup", rto="4h", rpo="25h", timeout="12h", takes=_FROM),
-    "point-in-time": ScenarioInfo(does="restores to a moment", rto="4h", rpo="5m", timeout="12h", takes=(*_FROM, "at")),
+    "point-in-time": ScenarioInfo(
+        does="restores to a point in time", rto="4h", rpo="5m", timeout="12h", takes=(*_FROM, "at")
+    ),
     "region-failover": ScenarioInfo(
         does="moves clients to another region and back", rto="5m", rpo="1m", takes=("region",)
     ),
     "node-loss": ScenarioInfo(
-        does="makes all data redundant without one node", rto="1h", timeout="4h", takes=("node",)
+        does="restores full redundancy without one node", rto="1h", timeout="4h", takes=("node",)
     ),
-    "corruption": ScenarioInfo(does="flips bytes, and has them found and repaired", rto="15m"),
+    "corruption": ScenarioInfo(does="corrupts bytes, then checks that they are detected and repaired", rto="15m"),
     "key-loss": ScenarioInfo(
-        does="restores with the escrow key alone", rto="4h", rpo="25h", timeout="12h", takes=_FROM
+        does="restores using only the escrow key", rto="4h", rpo="25h", timeout="12h", takes=_FROM
     ),
     "quorum-loss": ScenarioInfo(
-        does="recovers from one voter of three", rto="15m", rpo="5m", timeout="12h", takes=_FROM
+        does="recovers after two of three voters are lost", rto="15m", rpo="5m", timeout="12h", takes=_FROM
     ),
 }
 
@@ -66,8 +68,8 @@ class DrillSpec:
 def scenario_info(scenario: str) -> ScenarioInfo:
     """Returns the description of a scenario. Raises NotFound."""
     if scenario not in SCENARIO_INFO:
-        hint = f"there are: {', '.join(SCENARIO_INFO)}"
-        raise NotFound("drill.no_such_scenario", f"there is no scenario {scenario[:64]!r}", hint=hint)
+        hint = f"specify one of: {', '.join(SCENARIO_INFO)}"
+        raise NotFound("drill.no_such_scenario", f"unknown scenario {scenario[:64]!r}", hint=hint)
     return SCENARIO_INFO[scenario]
 
 
@@ -75,8 +77,10 @@ def parse_spec(arguments: Mapping[str, str]) -> DrillSpec:
     """Reads a job's arguments. Raises NotFound, InvalidArgument."""
     offer = scenario_info(scenario := arguments.get("scenario", ""))
     if strange := sorted(set(arguments) - {*_COMMON, *offer.takes}):
-        hint = f"it takes: {', '.join((*offer.takes, *_COMMON[1:]))}"
-        raise InvalidArgument("drill.arguments", f"{scenario} takes no {strange[0][:32]!r}", hint=hint)
+        hint = f"supported arguments: {', '.join((*offer.takes, *_COMMON[1:]))}"
+        raise InvalidArgument(
+            "drill.arguments", f"{scenario} does not accept the argument {strange[0][:32]!r}", hint=hint
+        )
     return DrillSpec(
         scenario=scenario,
         rto_seconds=parse_duration(arguments.get("rto", offer.rto)),

@@ -15,22 +15,22 @@ from dwd.features.drills.core.report import Figure, Report, shown
 def sheet_of(report: Report, signer: str) -> Sheet:
     began = report.began_unix_ms
     made = [
-        Section("What failed", (100,), (), [(text,) for text in report.failures]),
+        Section("Failures", (100,), (), [(text,) for text in report.failures]),
         Section(
-            "Figures",
+            "Results",
             (8, 15, 15, 10, 52),
-            ("", "measured", "objective", "", "how"),
+            ("", "measured", "objective", "", "method"),
             [_figure(*one) for one in report.figures()],
         ),
-        Section("Agreed scope", (100,), (), [(text,) for text in report.scope]),
-        Section("Time line", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),
+        Section("Approved scope", (100,), (), [(text,) for text in report.scope]),
+        Section("Timeline", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),
         Section(
-            "Proof", (10, 42, 48), (), [("passed" if c.holds else "failed", c.claim, c.evidence) for c in report.proof]
+            "Checks", (10, 42, 48), (), [("passed" if c.holds else "failed", c.claim, c.evidence) for c in report.proof]
         ),
         Section(
             "Trend",
             (10, 24, 12, 15, 15),
-            ("drill", "began", "result", "RPO", "RTO"),
+            ("drill", "started", "result", "RPO", "RTO"),
             [
                 (p.job, format_time(p.began_unix_ms), p.result, shown(p.rpo_seconds), shown(p.rto_seconds))
                 for p in report.trend
@@ -43,7 +43,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
             (),
             [
                 ("Ed25519 key", signer),
-                ("to check", "dwctl drill check FILE --signer KEY; `dwctl drill list` shows KEY"),
+                ("to verify", "dwctl drill check FILE --signer KEY; `dwctl drill list` shows KEY"),
             ],
         ),
     ]
@@ -54,10 +54,10 @@ def sheet_of(report: Report, signer: str) -> Sheet:
 def _summary(report: Report) -> str:
     """Says who had what done to which cluster."""
     took = shown((report.ended_unix_ms - report.began_unix_ms) / 1000)
-    where = "the live cluster" if report.live else f"a scratch cluster, on node {report.runner} of cluster"
+    where = "the live cluster" if report.live else f"a scratch cluster on node {report.runner} of cluster"
     return (
-        f"Drill {report.job} was for {where} {report.cluster}. "
-        f"It was ordered by {report.asked_by}, began {format_time(report.began_unix_ms)} and took {took}."
+        f"Drill {report.job} ran in {where} {report.cluster}. It was requested by {report.asked_by}, started "
+        f"at {format_time(report.began_unix_ms)} and took {took}."
     )
 
 
@@ -75,6 +75,6 @@ def _figure(name: str, figure: Figure) -> tuple[str, ...]:
 def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
     """Returns the file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
     if form not in FORMS:
-        raise InvalidArgument("drill.format", f"there is no format {form[:16]!r}", hint="say json, html or pdf")
+        raise InvalidArgument("drill.format", f"unknown format {form[:16]!r}", hint="specify json, html or pdf")
     signer = key.public_key().public_bytes_raw().hex()
     return with_signature(body_of(report, sheet_of(report, signer), form, signer), form, key.sign)

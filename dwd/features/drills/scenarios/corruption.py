@@ -23,7 +23,9 @@ class Corruption:
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
-        does = f"in a scratch node with 3 devices and test objects, a byte is flipped in each of {DAMAGED} fragments"
+        does = (
+            f"on a scratch node with 3 devices and test objects, one byte is corrupted in each of {DAMAGED} fragments"
+        )
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=2 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -32,10 +34,10 @@ class Corruption:
         await scratch.dwctl("bucket", "create", BUCKET, "--profile", "rs-2-1")
         probes, bucket = Probes(drill, 256 * KIB), scratch.bucket(BUCKET)
         victims = (await probes.write(bucket, OBJECTS))[:DAMAGED]
-        await drill.note(f"a scratch node holds {OBJECTS} objects as rs-2-1 on 3 devices")
+        await drill.note(f"a scratch node stores {OBJECTS} objects as rs-2-1 on 3 devices")
         drill.declare()
         flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(one)[_SAMPLE] for one in victims])
-        await drill.note(f"{flipped} bytes were flipped in its volume files", then="a scrub")
+        await drill.note(f"{flipped} bytes were corrupted in its volume files", then="a scrub")
         await scratch.dwctl("scrub", "start", "--full-speed", "--yes")
         found = sum(one["scrub"]["last_found"] for one in (await scratch.dwctl("device", "list"))["devices"])
         drill.check("the scrub finds the damage", found == flipped == DAMAGED, f"{found} of {flipped} fragments")
@@ -46,13 +48,13 @@ class Corruption:
             return {one["key"] for one in ledger["repairs"] if one["decoded"]}
 
         keys = await drill.until("repairs", mended, lambda keys: len(keys) >= found)
-        evidence = f"it lists repairs of the objects {', '.join(sorted(keys))}"
-        drill.check("the ledger names exactly what was damaged", keys == set(map(str, victims)), evidence)
-        await drill.note(f"the ledger lists {len(keys)} repairs", then="a recount")
+        evidence = f"repaired objects: {', '.join(sorted(keys))}"
+        drill.check("the repair history lists exactly the damaged objects", keys == set(map(str, victims)), evidence)
+        await drill.note(f"the repair history lists {len(keys)} repairs", then="a verification")
         check_recount(drill, await scratch.dwctl("cluster", "verify", "--pages"))
         probes.take_rpo(await probes.prove(bucket, "every object is served"), newest=OBJECTS - 1)
-        drill.recovered("from the damage until every page was verified again; the scrub was started at once")
-        await drill.note("every page was checked, and every object read")
+        drill.recovered("from the corruption until every page was verified again; the scrub was started immediately")
+        await drill.note("every page was verified and every object was read")
 
 
 def _flip(root: Path, samples: Iterable[bytes]) -> int:

@@ -26,7 +26,7 @@ class KilledNode:
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
-        does = "in a scratch cluster of 3 nodes with test objects, one node is killed and its data rebuilt"
+        does = "in a scratch cluster of 3 nodes with test objects, one node is killed and its data is rebuilt"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -35,19 +35,21 @@ class KilledNode:
         await scratch.dwctl("bucket", "create", BUCKET, "--profile", "replica-2")
         probes, bucket = Probes(drill, 192 * KIB), scratch.bucket(BUCKET)
         await probes.write(bucket, OBJECTS)
-        await drill.note(f"a scratch cluster of 3 nodes holds {OBJECTS} objects, in 2 copies each")
+        await drill.note(f"a scratch cluster of 3 nodes stores {OBJECTS} objects with 2 replicas each")
         drill.declare()
         await scratch.dev("kill", "n3")
         await drill.note("scratch node n3 was killed with SIGKILL")
         await probes.prove(bucket, "every object is served without the node")
-        await drill.note("the objects were read from the survivors")
+        await drill.note("the objects were read from the remaining nodes")
         await drill.until("the rebuild", partial(scratch.dwctl, "node", "remove", "n3", "--force", "--yes"))
-        await drill.note("n3 was given up by `node remove --force`, and its data rebuilt")
-        check_recount(drill, await drill.until("a recount", partial(scratch.dwctl, "cluster", "verify"), is_whole))
-        await drill.note(f"redundancy was recounted from the devices; exposure lasted at most {shown(drill.elapsed())}")
+        await drill.note("n3 was removed with `node remove --force`, and its data was rebuilt")
+        check_recount(drill, await drill.until("a verification", partial(scratch.dwctl, "cluster", "verify"), is_whole))
+        await drill.note(f"redundancy was verified on the devices; it was reduced for at most {shown(drill.elapsed())}")
         await probes.write(bucket)
-        probes.take_rpo(await probes.prove(bucket, "old and new objects are served afterwards"), newest=OBJECTS - 1)
-        drill.recovered("from the kill until redundancy was recounted, and reads and a write succeeded")
+        probes.take_rpo(
+            await probes.prove(bucket, "old and new objects are served after the rebuild"), newest=OBJECTS - 1
+        )
+        drill.recovered("from the node failure until redundancy was verified, and reads and a write succeeded")
 
 
 class DrainedNode:
@@ -59,14 +61,17 @@ class DrainedNode:
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         for row in self._dr.meta.view.topology().nodes:
             if row.standing is not NodeStanding.ACTIVE:
-                message = f"node {row.name} is out of service already"
+                message = f"node {row.name} is already out of service"
                 raise SafetyRefused("drill.tolerance", message, hint="undrain or remove it first")
         try:
             plan, _ = await self._dr.jobs.plan("node.drain", {"node": spec.node}, force=False)
         except SafetyRefused as error:
-            message = f"the cluster cannot spare {spec.node}: {error.message}"
-            raise SafetyRefused("drill.tolerance", message, hint="add nodes, or leave out --node") from error
-        does = f"node {spec.node} of THIS cluster is drained of votes and data, then taken back; its daemon runs on"
+            message = f"cannot safely drain {spec.node}: {error.message}"
+            raise SafetyRefused("drill.tolerance", message, hint="add nodes, or omit --node") from error
+        does = (
+            f"node {spec.node} of THIS cluster is drained of Raft replicas and data, then undrained; its daemon "
+            "keeps running"
+        )
         return DrillPlan(scope=(does, *plan.lines, *plan.warnings))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -75,13 +80,13 @@ class DrainedNode:
         node = node_named(dr.meta.view.topology(), drill.spec.node)
         injection = Injection(job=job.id, what=f"node {node.name} is out of service", node=node.node)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
-        await drill.note(f"the drain of node {node.name} of this cluster was ordered")
+        await drill.note(f"a drain of node {node.name} in this cluster was requested")
         drill.declare()
         await run_child(dr, job, "node.drain", {"node": node.name})
-        await drill.note(f"{node.name} holds no vote and no data")
+        await drill.note(f"{node.name} is no longer a voter and stores no data")
         counts = json.loads((await run_child(dr, job, "cluster.verify", {})).result)
         check_recount(drill, counts)
-        drill.recovered("from the start of the drain until redundancy was recounted without the node")
+        drill.recovered("from the start of the drain until redundancy was verified without the node")
         if not counts["blocks_unreadable"]:
-            drill.lost(0, "the recount found no unreadable block")
-        await drill.note("redundancy was recounted from the devices")
+            drill.lost(0, "the verification found no unreadable blocks")
+        await drill.note("redundancy was verified on the devices")

@@ -14,7 +14,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.s3client.ports import RemoteBucket
 
 BUCKET = "dwd-drill"
-RPO_BASIS = "from the last write recovered without a gap to the newest acknowledged one"
+RPO_BASIS = "from the last write recovered without a gap to the last acknowledged write"
 
 
 class Probes:
@@ -44,7 +44,7 @@ class Probes:
             if body is None:
                 found.append(number)
             elif body != self.body(number):
-                raise ValueError(f"object {number} was served with wrong bytes")
+                raise ValueError(f"object {number} was served with incorrect data")
         return found
 
     async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
@@ -79,7 +79,7 @@ async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
 def check_recount(drill: DrillRun, counts: Mapping[str, int]) -> None:
     """Adds the result of the job `cluster.verify` to the proof."""
     evidence = "{fragments_found} of {fragments_expected} fragments of {blocks_done} blocks found, {fragments_bad} bad"
-    drill.check("the devices hold every block with full redundancy", is_whole(counts), evidence.format_map(counts))
+    drill.check("every block is stored with full redundancy", is_whole(counts), evidence.format_map(counts))
 
 
 def is_whole(counts: Mapping[str, int]) -> bool:

@@ -26,11 +26,11 @@ class QuorumLoss:
         self._dr = dr
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
-        holds, repo, size = "it holds test objects only; --repo makes it a copy of this cluster", "", 0
+        holds, repo, size = "it contains only test objects; pass --repo to use a copy of this cluster", "", 0
         if spec.repo or spec.policy:
             repo, size = await survey(self._dr, spec)
             holds = f"it is a copy, restored from the newest backup in repository {repo}"
-        does = "in a scratch cluster of 3 nodes, 2 are killed and the last is recovered"
+        does = "in a scratch cluster of 3 nodes, 2 nodes are killed and the remaining node is recovered"
         return DrillPlan(scope=(does, holds, UNTOUCHED), scratch_bytes=3 * (DAEMON_BYTES + size), repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -44,33 +44,37 @@ class QuorumLoss:
         await probes.write(bucket, SETTLED)
         before = await _objects(drill, scratch)
         groups = (await drill.until("replication", partial(scratch.dwctl, "raft", "status"), _applied))["groups"]
-        await drill.note(f"all 3 nodes of a scratch cluster know {before} objects")
+        await drill.note(f"{before} objects are replicated to all 3 nodes of a scratch cluster")
         await scratch.dev("kill", "n1")
         late = await probes.write(scratch.bucket(name, node=2), LATE)
-        await drill.note(f"scratch node n1 was killed, and the others took {LATE} more objects")
+        await drill.note(f"scratch node n1 was killed, and {LATE} more objects were written to the other nodes")
         drill.declare()
         await for_each_concurrent(("n2", "n3"), partial(scratch.dev, "kill"), at_once=2)
-        await drill.note("n2 and n3 were killed for good")
+        await drill.note("n2 and n3 were killed permanently")
         async with asyncio.TaskGroup() as tasks:
             starting = tasks.create_task(scratch.dev("start", "n1"))  # it may wait for a quorum
             plan = await drill.until("the recovery", partial(_recover, scratch))
             starting.cancel()
-        await drill.note(f"n1 was started, and recovery plan {plan['hash']} applied")
+        await drill.note(f"n1 was started, and recovery plan {plan['hash']} was applied")
         await probes.write(bucket)
         lost, after = await probes.missing(bucket), await _objects(drill, scratch)
         shard = next(one for one in plan["groups"] if one["group"])
         settled = next(one["commit_index"] for one in groups if one["group"])
         drill.check(
-            "the losses that the plan named were all",
+            "nothing was lost beyond what the plan reported",
             shard["losses_possible"] and shard["kept_index"] >= settled and set(lost) <= set(late),
-            f"it kept the log to entry {shard['kept_index']}; of {SETTLED} objects up to entry {settled}, "
-            f"{len(set(lost) - set(late))} are lost; of {LATE} later ones, {len(set(lost) & set(late))}",
+            (
+                f"the log was kept up to entry {shard['kept_index']}; lost: {len(set(lost) - set(late))} of "
+                f"{SETTLED} objects up to entry {settled}, {len(set(lost) & set(late))} of {LATE} later objects"
+            ),
         )
         expected = before + LATE + 1 - len(lost)
-        drill.check("the survivor knows every other object", after == expected, f"it counts {after} of {expected}")
-        drill.recovered("from the loss of the majority until the survivor had taken a small write and served reads")
+        drill.check(
+            "the surviving node has all other objects", after == expected, f"{after} of {expected} objects found"
+        )
+        drill.recovered("from the loss of quorum until the surviving node accepted a small write and served reads")
         probes.take_rpo(lost, newest=late[-1])
-        await drill.note("the survivor took a write, and the test objects were read")
+        await drill.note("the surviving node accepted a write, and the test objects were read")
 
 
 async def _recover(scratch: ScratchCluster) -> Any:

@@ -47,7 +47,7 @@ class CutRegion:
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
-        does = "in a scratch federation of 2 regions and a witness, one region is cut off, failed over and failed back"
+        does = "in a scratch federation of 2 regions and a witness, one region is isolated, failed over and failed back"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -58,10 +58,10 @@ class CutRegion:
         probes, in_west = Probes(drill, 32 * KIB), partial(scratch.dwctl, region="west")
         await probes.write(east, SENT)
         await drill.until("replication", partial(probes.missing, west), lambda lost: not lost)
-        await drill.note(f"{SENT} objects were written in the scratch region east, and reached west")
+        await drill.note(f"{SENT} objects were written in the scratch region east and replicated to west")
         await scratch.dev("link", "cut", "east", "west", "--reset")
         unsent = await probes.write(east, UNSENT)
-        await drill.note(f"the link between east and west was cut, and east took {UNSENT} more")
+        await drill.note(f"the link between east and west was cut, and {UNSENT} more objects were written in east")
         await drill.until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
         balancer = Balancer(_REGIONS, scratch.passes)
 
@@ -72,16 +72,16 @@ class CutRegion:
 
         client = Client(drill.dr.clock, write)
         async with meanwhile(balancer.run(), client.run()):
-            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            await drill.until("a client write in east", partial(client.is_served_by, "east"))
             lost = await self._lose_east(drill, scratch, probes, unsent)
-            await drill.until("a client's write in west", partial(client.is_served_by, "west"))
-            await drill.note("the load balancer has sent the client to west")
+            await drill.until("a client write in west", partial(client.is_served_by, "west"))
+            await drill.note("the load balancer routed the client to west")
             await self._fail_back(drill, scratch, probes, len(lost))
-            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            await drill.until("a client write in east", partial(client.is_served_by, "east"))
             _take_gap(
-                drill, client, "a client behind a balancer that follows /health/region, until it was back in east"
+                drill, client, "a client behind a load balancer that checks /health/region, until it was back in east"
             )
-        await drill.note("east has its clients back")
+        await drill.note("east is serving its clients again")
 
     async def _lose_east(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
         """Returns the objects that west lacks. East is frozen, so that its clients lose it too."""
@@ -89,15 +89,21 @@ class CutRegion:
         drill.declare()
         await scratch.dev("link", "cut", "east", "--reset")
         await scratch.dev("pause", "east")
-        await drill.note("all links of east were cut, and it answers no client")
+        await drill.note("all links of east were cut, and it stopped responding to clients")
         await drill.until("the failover", partial(in_west, *_FENCE, "--yes"))
         await probes.write(west)
         lost = await probes.missing(west)
         evidence = f"{SENT + UNSENT + 1 - len(lost)} objects read back in west, {len(lost)} missing"
-        drill.check("west takes writes, and lacks only what east took after the cut", lost == list(unsent), evidence)
-        drill.recovered("from the loss until the other region served writes and reads; nobody waited to decide")
+        drill.check(
+            "west accepts writes and is missing only the objects written in east after the link was cut",
+            lost == list(unsent),
+            evidence,
+        )
+        drill.recovered(
+            "from the outage until the other region served writes and reads, with no time allowed for a decision"
+        )
         probes.take_rpo(lost, newest=unsent[-1])
-        await drill.note("east was fenced, and west took a write")
+        await drill.note("east was fenced, and west accepted a write")
         return lost
 
     async def _fail_back(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, lost: int) -> None:
@@ -105,14 +111,14 @@ class CutRegion:
         in_west = partial(scratch.dwctl, region="west")
         await scratch.dev("resume", "east")
         await scratch.dev("link", "heal")
-        await drill.note("the links were healed")
+        await drill.note("the links were restored")
         estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
-        evidence = f"at least {estimate} changes were said to be at risk; {lost} objects were missing"
+        evidence = f"at least {estimate} changes were reported at risk; {lost} objects were missing"
         drill.check("the estimate warned of the loss", estimate > 0, evidence)
         await drill.until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
         await probes.prove(west, "the missing objects reach west once east returns")
         await probes.write(east)
-        await probes.prove(east, "after the failback east takes writes and has every object")
+        await probes.prove(east, "after the failback, east accepts writes and has every object")
 
 
 class PlannedMove:
@@ -125,17 +131,19 @@ class PlannedMove:
         matrix = await self._failover.matrix()
         own = matrix.federation.own.name
         if spec.region == own:
-            raise SafetyRefused("drill.own_region", f"this is {own}", hint="run it in the region that takes over")
+            raise SafetyRefused(
+                "drill.own_region", f"{own} is the local region", hint="run the drill in the region that takes over"
+            )
         for region in matrix.federation.charter.members():
             health, evidence = matrix.health(region)
             if health is not Health.HEALTHY or region.successor:
-                message = f"region {region.name}: {'; '.join(evidence) or 'it is failed over already'}"
+                message = f"region {region.name}: {'; '.join(evidence) or 'already failed over'}"
                 raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
         if not (await Canaries(self._dr).notes()).every_seconds:
-            raise SafetyRefused("drill.no_canaries", "canaries are off", hint="run `dwctl drill canary on` first")
+            raise SafetyRefused("drill.no_canaries", "canaries are disabled", hint="run `dwctl drill canary on` first")
         plan, _ = await self._dr.jobs.plan("region.failover", {"region": spec.region, "to": own}, force=False)
-        does = f"the REAL clients of {spec.region} are moved to {own} by a planned failover, and back"
-        return DrillPlan(scope=(does, *plan.lines, f"for the failback {own} holds writes likewise"))
+        does = f"the REAL clients of {spec.region} are moved to {own} by a planned failover, then moved back"
+        return DrillPlan(scope=(does, *plan.lines, f"during the failback, {own} pauses writes in the same way"))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         del scratch
@@ -148,30 +156,32 @@ class PlannedMove:
         client = Client(self._dr.clock, write)
         async with meanwhile(client.run()):
             await self._move(drill, own)
-            await drill.until(f"a client's write in {own}", partial(client.is_served_by, own))
-            _take_gap(drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not seen")
+            await drill.until(f"a client write in {own}", partial(client.is_served_by, own))
+            _take_gap(
+                drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not measured"
+            )
 
     async def _move(self, drill: DrillRun, own: str) -> None:
         dr, job, region, canaries = self._dr, drill.job, drill.spec.region, Canaries(self._dr)
-        injection = Injection(job=job.id, what=f"the clients of {region} are moved", region=region)
+        injection = Injection(job=job.id, what=f"the clients of {region} are failed over", region=region)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
-        await drill.note(f"a planned failover of the real region {region} to {own} was ordered")
+        await drill.note(f"a planned failover of the real region {region} to {own} was requested")
         drill.declare()
         moved = await run_child(dr, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
         await drill.note(moved.result)
         await canaries.write(notes := await canaries.notes())
-        drill.check("the other region takes writes", True, f"{own} acknowledged canary {notes.count}")
-        drill.recovered("from the order until the switch was in force and a canary was acknowledged")
-        drill.lost(0, "the failover switches only when the source reports nothing unsent; no object was compared")
+        drill.check("the other region accepts writes", True, f"{own} acknowledged canary {notes.count}")
+        drill.recovered("from the request until the switch took effect and a canary was acknowledged")
+        drill.lost(0, "the failover switches only when the source reports no unsent changes; objects were not compared")
         back = await run_child(dr, job, "region.failback", {"region": region, "reason": "drill"})
         home = not (await self._failover.charter()).named(region).successor
-        drill.check("the region has its clients back", home, back.result)
+        drill.check("the region is serving its clients again", home, back.result)
         await drill.note(f"{region} was failed back")
 
 
 def _take_gap(drill: DrillRun, client: Client, who: str) -> None:
     counts = f"{client.failures} of {client.writes} writes failed"
-    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write at {who}; {counts}")
+    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write for {who}; {counts}")
 
 
 def _knows_lag(health: Any) -> bool:

@@ -32,16 +32,16 @@ class Restore:
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         repo, size = await survey(self._dr, spec)
-        what, key = "the newest backup", "the key that this cluster keeps"
+        what, key = "the newest backup", "the key stored in this cluster"
         if spec.scenario == KEY_LOSS:
-            key = "an escrow identity alone"
+            key = "only an escrow identity"
         elif spec.scenario == POINT_IN_TIME:
-            what = f"the state of {spec.at}" if parse_at(spec.at) else "the newest archived state"
+            what = f"the state as of {spec.at}" if parse_at(spec.at) else "the newest archived state"
             if not (await canaries.Canaries(self._dr).notes()).count:
-                hint = "run `dwctl drill canary on`, and let some be archived"
-                raise Conflict("drill.no_canaries", "there is no canary to judge a point in time by", hint=hint)
-        does = f"{what} in repository {repo} is restored into a scratch node, with {key}"
-        scope = (does, f"the repository is only read, and {UNTOUCHED}")
+                hint = "run `dwctl drill canary on`, then wait until some canaries are archived"
+                raise Conflict("drill.no_canaries", "no canaries exist to verify a point-in-time restore", hint=hint)
+        does = f"{what} in repository {repo} is restored into a scratch node, using {key}"
+        scope = (does, f"the repository is not modified, and {UNTOUCHED}")
         return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
@@ -56,16 +56,18 @@ class Restore:
         name = await new_bucket(drill, scratch)
         probes, bucket = Probes(drill, 32 * KIB), scratch.bucket(name)
         await probes.write(bucket)
-        await probes.prove(bucket, "the restored cluster takes writes")
-        drill.recovered("from the start until a new node was restored, proven, and had taken a write")
-        await drill.note("it served S3 reads and a write")
+        await probes.prove(bucket, "the restored cluster accepts writes")
+        drill.recovered("from the start until a new node was restored and verified, and accepted a write")
+        await drill.note("the restored cluster served S3 reads and a write")
 
     async def _escrow(self, drill: DrillRun) -> Identity:
         identity = parse_identity((await borrow(drill)).decode(errors="replace"))
         recipients = (await open_named(self._dr, drill.spec.repo)).config.recipients
         if not any(one.escrow and one.recipient == identity.recipient for one in recipients):
-            raise PermissionDenied("drill.not_escrow", f"{identity.recipient} is no escrow recipient of the repository")
-        await drill.note(f"an operator gave the escrow identity of {identity.recipient}")
+            raise PermissionDenied(
+                "drill.not_escrow", f"{identity.recipient} is not an escrow recipient of the repository"
+            )
+        await drill.note(f"an operator provided the escrow identity of {identity.recipient}")
         return identity
 
 
@@ -75,13 +77,16 @@ async def judge_canaries(
     """Holds restored canaries against the notes, and takes the RPO. `scope` is None for another cluster's backup."""
     record = canaries.Canaries(drill.dr)
     drill.lost(
-        disaster_ms - restored_ms, "the age of the restored state by its own stamp, without an independent record"
+        disaster_ms - restored_ms,
+        "the age of the restored state according to its own timestamp, without an independent record",
     )
     due = await record.newest_before(restored_ms) if scope and scope.covers(canaries.BUCKET, "") else None
-    claim = "the canaries are as the independent record has them at that moment"
+    claim = "the restored canaries match the independent record for that time"
     if due is None:
         if drill.spec.scenario == POINT_IN_TIME:
-            drill.check(claim, False, f"none is noted before it, or the policy leaves out {canaries.BUCKET}")
+            drill.check(
+                claim, False, f"no canary was recorded before that time, or the policy excludes {canaries.BUCKET}"
+            )
         return
     newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
     evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"

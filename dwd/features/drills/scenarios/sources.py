@@ -44,14 +44,18 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
     """
     names = [spec.repo] if spec.repo else [kept.name async for kept in repos(dr).each()]
     if len(names) != 1:
-        hint = "name one with --repo" if names else "add one with `dwctl backup repo add`"
-        raise InvalidArgument("drill.repository", f"there are {len(names)} repositories", hint=hint)
+        hint = "specify one with --repo" if names else "add one with `dwctl backup repo add`"
+        raise InvalidArgument(
+            "drill.repository", f"the drill needs one repository, but the cluster has {len(names)}", hint=hint
+        )
     repo = await require_repo(dr, names[0])
     if spec.scenario == POINT_IN_TIME and not spec.at and not repo.value.read_only:
         fitting = [kept.value async for kept in policies(dr).each() if spec.policy in {"", kept.name}]
         if not any(one.continuous and one.repo == repo.name for one in fitting):
-            hint = "see --continuous of `dwctl backup policy set`"
-            raise InvalidArgument("drill.not_continuous", f"no such policy archives to {repo.name}", hint=hint)
+            hint = "enable continuous backup with `dwctl backup policy set --continuous`"
+            raise InvalidArgument(
+                "drill.not_continuous", f"no matching policy archives continuously to {repo.name}", hint=hint
+            )
     try:
         manifest = (await source_of(dr, repo.name, spec)).manifest
     except DwError as error:
@@ -77,7 +81,9 @@ async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
             message = f"backup b{number}, the newest of policy {policy}, is missing or damaged"
             raise DwError("drill.backup_lost", message, hint=f"run `dwctl backup verify {repo}`")
     if not manifests:
-        raise NotFound("repository.no_such_backup", f"{repo} holds no such backup", hint="run `dwctl backup run` first")
+        raise NotFound(
+            "repository.no_such_backup", f"no matching backup found in {repo}", hint="run `dwctl backup run` first"
+        )
     newest = max(manifests, key=lambda one: (not one.scope.bucket, one.cut))
     return Source(manifest=newest, stamp=newest.cut)
 
@@ -90,8 +96,8 @@ async def restore_into(
     source, repo = await source_of(dr, name, drill.spec), await require_repo(dr, name)
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
-    chosen = f"backup {manifest.id} of {scope}{', with the archive behind it,' if replays else ''}"
-    await drill.note(f"{chosen} was chosen: the state of {time_of(source.stamp)}", then="the restore")
+    chosen = f"backup {manifest.id} of {scope}{' with the changes archived after it' if replays else ''}"
+    await drill.note(f"selected {chosen}: state as of {time_of(source.stamp)}", then="the restore")
     which = (
         (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
     )
@@ -103,14 +109,16 @@ async def restore_into(
     proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
     left_out = f"; {proof['left_out']:,} conflict records are not restored" if proof["left_out"] else ""
     drill.check(
-        "every version reads back from the devices with its saved checksum",
+        "every version read back from the devices matches its checksum in the backup",
         not (proof["spared"] or proof["kept"])
         and (replays or proof["proven"] + proof["left_out"] == manifest.versions),
         f"{proof['proven']:,} versions, {format_bytes(proof['proven_bytes'])}{left_out}",
     )
     if not left_out:
         whose, root = ("archive's", proof["saved_root"]) if replays else ("manifest's", manifest.content_root)
-        drill.check(f"the restored content root is the {whose}", proof["restored_root"] == root, proof["restored_root"])
+        drill.check(
+            f"the restored content root matches the {whose}", proof["restored_root"] == root, proof["restored_root"]
+        )
     await drill.note("; ".join(("a new scratch cluster was restored and read back", *notes)))
     return source
 

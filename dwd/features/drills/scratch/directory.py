@@ -65,7 +65,9 @@ class ScratchDirectory:
             return json.loads(said)
         with suppress(ValueError, KeyError, TypeError):
             complaint = json.loads(complaint)["error"]["message"]
-        raise DwError("drill.scratch", f"`dwctl {' '.join(words[:2])}` ended with {child.returncode}: {complaint}")
+        raise DwError(
+            "drill.scratch", f"`dwctl {' '.join(words[:2])}` exited with status {child.returncode}: {complaint}"
+        )
 
 
 @asynccontextmanager
@@ -105,8 +107,8 @@ def require_space(scratch: Path, needed_bytes: int) -> None:
     usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
     spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
     if spare < needed_bytes:
-        message = f"{scratch} lacks {format_bytes(needed_bytes - spare)} for the scratch cluster"
-        raise SafetyRefused("drill.no_room", message, hint="free some space, or mount a larger disk there")
+        message = f"{scratch} needs {format_bytes(needed_bytes - spare)} more free space for the scratch cluster"
+        raise SafetyRefused("drill.no_room", message, hint="free up space, or mount a larger disk there")
 
 
 def _made(scratch: Path) -> Path:

@@ -102,6 +102,6 @@ def request_of(method: str, request: Mapping[str, Any]) -> Any:
         try:
             json_format.ParseDict({name: value}, message)
         except (json_format.Error, ValueError, TypeError):  # its text quotes the value, which may be secret
-            hint = "/api/v1/openapi.json describes the request"
-            raise InvalidArgument("runbook.request", f"{method} takes no such value for {name}", hint=hint) from None
+            hint = "see /api/v1/openapi.json for the request format"
+            raise InvalidArgument("runbook.request", f"invalid value for {name} in {method}", hint=hint) from None
     return message

@@ -53,7 +53,7 @@ class LocalAdmin:
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
         context, (kind, _, bare) = self._context, name.partition("/")
-        now, hint = context.clock.unix_ms(), "somebody who is in force must start the runbook anew"
+        now, hint = context.clock.unix_ms(), "start the runbook again as an active operator or token"
         try:
             if kind == PeerKind.OPERATOR.value:
                 row = await operators.find_operator(context, bare)
@@ -62,9 +62,9 @@ class LocalAdmin:
                 token = await tokens.find_token(context, bare)
                 state, role, created = tokens.state_of(token, now), tokens.operator_role(token.role), token.created
         except NotFound:
-            raise PermissionDenied("runbook.no_rights", f"{name} is not known to this cluster", hint=hint) from None
+            raise PermissionDenied("runbook.no_rights", f"{name} does not exist in this cluster", hint=hint) from None
         if since is not None and created > since:
-            state = "not the one of that name who started the run"
+            state = "not the identity that started the run: it was created later"
         if state != "active":
             raise PermissionDenied("runbook.no_rights", f"{name} is {state}", hint=hint)
         return Actor(name=name, role=role, person=person_behind(context.meta.view, name))

@@ -81,7 +81,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         runbook, run, secrets = await self._ordered(request, await runbooks.admin.identify(str(peer_of(context))))
         if runbook.has_scripts and not request.allow_scripts:
             message = f"{runbook.name} runs scripts on your machine"
-            raise SafetyRefused("runbook.scripts", message, hint="read them, then say --allow-scripts")
+            raise SafetyRefused("runbook.scripts", message, hint="review the scripts, then pass --allow-scripts")
         job = await Journal(runbooks).start(run, secrets)
         return pb.RunbookRun(job=job_name(job), runbook=run.runbook, state="queued", started_by=run.starter.name)
 
@@ -92,7 +92,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
         if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
-            raise no_match(f"no runbook can be called {request.runbook[:64]!r}", "give its name, not its file")
+            raise no_match(f"invalid runbook name {request.runbook[:64]!r}", "specify the runbook's name, not its file")
         return pb.ListRunbookRunsReply(runs=found[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
@@ -153,10 +153,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         if not paths and want == replies.ANSWER:
             paths = [one.path for one in entries if replies.is_handed_out(one)]
         if row is None or row.over or (not word.step and len(paths) != 1):
-            message = f"say with --step which of {', '.join(paths)}" if paths[1:] else f"{word.job} waits for no {want}"
+            message = (
+                f"several steps are waiting; pass --step with one of: {', '.join(paths)}"
+                if paths[1:]
+                else f"{word.job} has no pending {want}"
+            )
             raise Conflict("runbook.not_waiting", message, hint=f"see `dwctl runbook status {word.job}`")
         if rule is replies.claimed and row.state is JobState.PAUSED:
-            raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"see `dwctl job resume {word.job}`")
+            raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"run `dwctl job resume {word.job}`")
         of_script = want == replies.SCRIPT
         actor = await runbooks.admin.identify(str(peer_of(context)), since=row.created if of_script else None)
         text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
@@ -177,7 +181,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
 
 def _no_run(job: JobId) -> NotFound:
-    return NotFound("runbook.no_run", f"no run {job_name(job)} is recorded", hint="see `dwctl runbook history`")
+    return NotFound("runbook.no_run", f"run {job_name(job)} not found", hint="see `dwctl runbook history`")
 
 
 def _run(run: Run, row: JobRow | None) -> pb.RunbookRun:

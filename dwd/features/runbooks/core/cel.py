@@ -53,7 +53,7 @@ def evaluate(text: str, variables: Mapping[str, Any]) -> Any:
         values = {name: json_to_cel(value) for name, value in variables.items()}
         return _plain(_Metered(_parsed(text), Activation(functions=_OWN), _Fuel()).evaluate(values))
     except Exception as error:  # noqa: BLE001 - the library lets through whatever Python's operators raise
-        raise _refused(f"`{text[:80]}` has no value: {_reason(error)}") from None
+        raise _refused(f"cannot evaluate `{text[:80]}`: {_reason(error)}") from None
 
 
 class _Fuel:
@@ -65,7 +65,7 @@ class _Fuel:
             YIELD_HOOK.get()()
         self._left -= fuel
         if self._left < 0:
-            raise RuntimeError("it takes too much time or memory")
+            raise RuntimeError("time or memory limit exceeded")
 
     def weigh(self, value: object) -> None:
         self.burn(1 + len(value) // CHARACTERS_A_FUEL if isinstance(value, str | bytes) else 1)
@@ -88,7 +88,7 @@ class _Metered(Evaluator):
         def judge(item: Any) -> Any:
             verdict = inner(item)
             if not isinstance(verdict, bool | celtypes.BoolType):
-                raise TypeError("all and exists need true or false")
+                raise TypeError("all and exists require a boolean condition")
             return celtypes.BoolType(verdict)
 
         return judge
@@ -109,12 +109,12 @@ class _Metered(Evaluator):
 @lru_cache(maxsize=256)
 def _parsed(text: str) -> Any:
     if len(text) > CHARACTERS_MAX or text.count("\\") > BACKSLASHES_MAX:
-        raise _refused(f"an expression has at most {CHARACTERS_MAX} characters and {BACKSLASHES_MAX} backslashes")
+        raise _refused(f"an expression can have at most {CHARACTERS_MAX} characters and {BACKSLASHES_MAX} backslashes")
     YIELD_HOOK.get()()
     try:
         return CELParser().parse(text)
     except CELParseError as error:
-        raise _refused(f"the expression is not CEL, see its character {error.column or 1}") from None
+        raise _refused(f"invalid CEL expression at character {error.column or 1}") from None
 
 
 def _references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[str, str]]:
@@ -123,7 +123,7 @@ def _references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[
     children = [child for child in tree.children if not isinstance(child, str)]
     word = next((str(child) for child in tree.children if isinstance(child, str)), "")
     if tree.data in {"dot_ident", "dot_ident_arg", "member_object"}:
-        raise _refused("expressions know neither packages nor messages")
+        raise _refused("packages and messages are not supported in expressions")
     if name := _name(children[0] if tree.data == "member_dot" else tree):
         if name not in bound:
             yield name, word if tree.data == "member_dot" else ""
@@ -134,7 +134,7 @@ def _references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[
         yield from _references(children[0], bound, depth + 1)
         yield from _references(arguments[1], bound | {_name(arguments[0])}, depth + 1)
     elif tree.data in {"member_dot_arg", "ident_arg"} and word not in FUNCTIONS:
-        raise _refused(f"there is no function {word}")
+        raise _refused(f"unknown function {word}")
     else:
         for child in children:
             yield from _references(child, bound, depth + 1)
@@ -162,7 +162,7 @@ def _plain(value: Any) -> Any:
         return value.encode().decode()
     if isinstance(value, int | float):
         return int(value) if isinstance(value, int) else float(value)
-    raise TypeError("JSON has no such type")
+    raise TypeError("the result cannot be represented in JSON")
 
 
 def _of_numbers(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
@@ -187,7 +187,7 @@ def _with_null(name: str, of_null: Callable[[Any, Any], bool]) -> Callable[[Any,
 
 def _matches(text: str, pattern: str) -> Any:
     if max(len(text), len(pattern)) > MATCHED_CHARACTERS_MAX:
-        raise RuntimeError(f"matches takes at most {MATCHED_CHARACTERS_MAX} characters")
+        raise RuntimeError(f"matches accepts at most {MATCHED_CHARACTERS_MAX} characters")
     YIELD_HOOK.get()()
     options = re2.Options()
     options.max_mem, options.log_errors, options.never_capture = PATTERN_BYTES_MAX, False, True

@@ -17,7 +17,7 @@ WEIGHT_MAX = 4 * SOURCE_BYTES_MAX
 """Bounds the document with its aliases written out."""
 NODE_WEIGHT = 8
 DEPTH_MAX = 24
-_STEERS = "this holds a character that would steer a terminal"
+_STEERS = "control characters are not allowed"
 
 
 @frozen
@@ -44,7 +44,7 @@ def read_document(source: str) -> Node:
     import yaml  # noqa: PLC0415 - a node that runs no runbook never loads it
 
     if len(source.encode()) > SOURCE_BYTES_MAX:
-        raise flaw(1, f"a runbook has at most {SOURCE_BYTES_MAX} bytes")
+        raise flaw(1, f"a runbook can be at most {SOURCE_BYTES_MAX} bytes long")
     for line, text in enumerate(source.split("\n"), 1):
         if has_controls(text.removesuffix("\r")):
             raise flaw(line, _STEERS)
@@ -53,11 +53,11 @@ def read_document(source: str) -> Node:
         events = (event for event in yaml.parse(source, yaml.SafeLoader) if isinstance(event, wanted))
         documents = list(_nodes(events, {}, 0))
     except yaml.MarkedYAMLError as error:
-        raise flaw(error.problem_mark.line + 1 if error.problem_mark else 1, f"not YAML: {error.problem}") from None
+        raise flaw(error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}") from None
     except (yaml.YAMLError, ValueError, OverflowError):
-        raise flaw(1, "not YAML: it holds characters that are not text") from None
+        raise flaw(1, "invalid YAML: the file contains non-text characters") from None
     if len(documents) != 1:
-        raise flaw(documents[1].line if documents else 1, "a file holds exactly one runbook")
+        raise flaw(documents[1].line if documents else 1, "a file must contain exactly one runbook")
     return documents[0]
 
 
@@ -69,12 +69,12 @@ def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -
             return
         if kind == "AliasEvent":
             if (known := anchors.get(event.anchor)) is None:
-                why = "contains itself: that is a cycle" if event.anchor in anchors else "is not defined"
+                why = "refers to itself" if event.anchor in anchors else "is not defined"
                 raise flaw(line, f"*{event.anchor} {why}")
             yield known
             continue
         if event.tag or depth > DEPTH_MAX:
-            raise flaw(line, "tags are not allowed" if event.tag else "this is nested too deeply")
+            raise flaw(line, "tags are not allowed" if event.tag else "the document is nested too deeply")
         anchors[event.anchor] = None
         if kind == "ScalarEvent":
             if has_controls(event.value):
@@ -94,12 +94,12 @@ def _scalar(text: str) -> Any:
 def _collection(parts: list[Node], line: int, *, keyed: bool) -> Node:
     weight, height = NODE_WEIGHT + sum(one.weight for one in parts), 1 + max((one.height for one in parts), default=0)
     if weight > WEIGHT_MAX or height > DEPTH_MAX:
-        raise flaw(line, "this is too large once its aliases are written out")
+        raise flaw(line, "the document is too large after expanding its aliases")
     found: dict[str, Node] = {}
     for key, node in zip(parts[::2], parts[1::2], strict=True) if keyed else ():
         if not isinstance(key.value, str):
-            raise flaw(key.line, "a key must be a text; inside { } an expression needs quotes")
+            raise flaw(key.line, "a key must be a string; quote expressions inside { }")
         if key.value in found:
-            raise flaw(key.line, f"{key.value[:64]} is said twice")
+            raise flaw(key.line, f"duplicate key {key.value[:64]}")
         found[key.value] = Node(value=node.value, line=key.line)
     return Node(value=found if keyed else parts, line=line, weight=weight, height=height)

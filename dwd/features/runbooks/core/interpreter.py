@@ -94,7 +94,7 @@ class Task:
                 entry = failed(entry, f"expected {step.expect}")
             output = value_of(step.keep, variables) if step.keep else result
             if len(json.dumps(output)) > OUTPUT_BYTES_MAX:
-                output = "too large to record: choose a part with `keep`"
+                output = "too large to record: select a part with `keep`"
             entry = replace(entry, output=output)
             return replace(entry, text=clipped(for_people(step.say, variables) or entry.text, TEXT_BYTES_MAX))
         except Unforeseen as error:
@@ -119,7 +119,7 @@ def failed(entry: Entry, why: str) -> Entry:
 
 
 def in_doubt(entry: Entry, why: str) -> Entry:
-    return replace(failed(entry, f"nobody knows whether it took effect: {why}"), state=State.DOUBTFUL)
+    return replace(failed(entry, f"it is unknown whether the step took effect: {why}"), state=State.DOUBTFUL)
 
 
 class Interpreter:
@@ -208,7 +208,7 @@ class _Walk:
         if entry.state is State.DONE:
             variables["steps"][step.id] = entry.output
             if step.undo and entry.joined:
-                self.foreign.append(f"{task.path}: its job was under way already")
+                self.foreign.append(f"{task.path}: its job was already running")
             elif step.undo:
                 self.undoable.append((step, indices, _copy(variables), room))
         elif self._mode is Mode.REHEARSE and entry.state is not State.SKIPPED:
@@ -238,7 +238,7 @@ def _title(step: Step, variables: Variables) -> str:
 def _with_items(task: Task, room: int) -> Task:
     items, most = value_of(task.step.for_each, task.variables), min(ITEMS_MAX, room)
     if not isinstance(items, list) or len(items) > most:
-        raise InvalidArgument("runbook.for_each", f"for_each takes a list of at most {most} items here")
+        raise InvalidArgument("runbook.for_each", f"for_each must be a list of at most {most} items in this step")
     return replace(task, items=tuple(items), verdict=None if items else State.SKIPPED)
 
 
@@ -251,7 +251,7 @@ def _with_input(task: Task) -> Task:
         require_placed(given, of_job=step.starts_job)
         return replace(task, input=given)
     if step.action is Action.APPROVE and given["count"] not in range(1, APPROVALS_MAX + 1):
-        raise InvalidArgument("runbook.count", f"count is 1 to {APPROVALS_MAX}")
+        raise InvalidArgument("runbook.count", f"count must be between 1 and {APPROVALS_MAX}")
     if step.action is not Action.RUN:
         text = clipped(for_people(text, variables), TEXT_BYTES_MAX)
     return replace(task, input=given, text=text)

@@ -33,7 +33,7 @@ RESERVED = ("runbook", "order")
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
 """The only spelling that dwd 1.1 reads."""
-_SHAPES = {str: "a text", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
+_SHAPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
     Action.DO: ("with", "force", "idempotent", "keep", "say", "retry", "timeout", "undo"),
@@ -73,7 +73,7 @@ def parse(source: str, verbs: Verbs) -> Runbook:
     runbook, problems = lint(source, verbs)
     if runbook is None:
         message = f"line {problems[0].line}: {problems[0].message}"
-        raise InvalidArgument("runbook.invalid", message, hint="`dwctl runbook lint` lists all problems")
+        raise InvalidArgument("runbook.invalid", message, hint="run `dwctl runbook lint` to list all problems")
     return runbook
 
 
@@ -92,13 +92,13 @@ class _Reader:
         fields = self._fields(root, ("name", "summary", "description", "parameters", "steps"))
         name = self._get(fields, "name", "")
         if not re.fullmatch(r"[a-z][a-z0-9-]{0,47}", name):
-            self._note(fields.get("name", root), "a runbook needs a name of small letters, digits and dashes")
+            self._note(fields.get("name", root), "a runbook needs a name of lowercase letters, digits and dashes")
         parameters = tuple(self._parameter(*pair) for pair in self._get(fields, "parameters", {}).items())
         self._secrets = {f"params.{one.name}" for one in parameters if one.secret}
         names = frozenset({"run.id", "run.by", *(f"params.{one.name}" for one in parameters)})
         steps, _ = self._steps(fields, "steps", names, undoing=False)
         if "steps" not in fields or len(self._ids) > STEPS_MAX:
-            self._note(root, f"a runbook has 1 to {STEPS_MAX} steps")
+            self._note(root, f"a runbook must have 1 to {STEPS_MAX} steps")
         return Runbook(
             name=name,
             summary=self._get(fields, "summary", ""),
@@ -113,11 +113,17 @@ class _Reader:
         fields = self._fields(node, ("type", "description", "required", "secret", "default"))
         kind, secret = self._choice(fields, "type", "string", TYPES), self._flag(fields, "secret")
         if not _WORD.fullmatch(name) or name in RESERVED:
-            self._note(node, f"a parameter's name has small letters, digits and _, and is not {' or '.join(RESERVED)}")
+            self._note(
+                node,
+                (
+                    "a parameter name must consist of lowercase letters, digits and _, and cannot be "
+                    f"{' or '.join(RESERVED)}"
+                ),
+            )
         if kind not in TYPES:
             self._unknown(fields["type"], "type", kind, TYPES)
         if secret and (kind != "string" or "default" in fields):
-            self._note(node, "a secret is a string without a default")
+            self._note(node, "a secret must be a string without a default")
         return Parameter(
             name=name,
             type=kind,
@@ -135,7 +141,7 @@ class _Reader:
         for node in self._get(fields, key, []):
             actions = [one for one in Action if isinstance(node.value, dict) and one in node.value]
             if len(actions) != 1:
-                self._note(node, f"a step has exactly one of: {', '.join(Action)}")
+                self._note(node, f"a step must have exactly one of: {', '.join(Action)}")
                 continue
             step, more = self._step(node, actions[0], names if key == "parallel" else after, undoing=undoing)
             steps.append(step)
@@ -146,10 +152,10 @@ class _Reader:
         fields = self._fields(node, (action, *_COMMON, *_FIELDS[action]))
         name = self._get(fields, "id", f"{action}_{len(self._ids) + 1}")
         if not _WORD.fullmatch(name) or name in self._ids:
-            self._note(fields.get("id", node), "an id has small letters, digits and _, and is used once")
+            self._note(fields.get("id", node), "an id must be unique and consist of lowercase letters, digits and _")
         self._ids.append(name)
         if undoing and "undo" in fields:
-            self._note(fields["undo"], "a step that undoes another cannot be undone")
+            self._note(fields["undo"], "an undo step cannot have its own undo")
         names = outer | {"item"} if "for_each" in fields else outer
         step = Step(
             id=name,
@@ -172,7 +178,7 @@ class _Reader:
         retry = self._fields(fields["retry"], ("attempts", "pause")) if "retry" in fields else {}
         attempts = self._get(retry, "attempts", 3 if "retry" in fields else 1)
         if not 1 <= attempts <= ATTEMPTS_MAX:
-            self._note(retry["attempts"], f"a step has 1 to {ATTEMPTS_MAX} attempts")
+            self._note(retry["attempts"], f"attempts must be between 1 and {ATTEMPTS_MAX}")
         subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
         method = self._verbs.methods.get(subject)
         answered = names | ({f"result.{one}" for one in ("", *method.answers)} if method else {"result"})
@@ -200,19 +206,19 @@ class _Reader:
         verb, at = step.subject, fields[step.action]
         method = self._verbs.methods.get(verb)
         if verb == JOB_KIND:
-            self._note(at, "a runbook starts no runbook: that could be a cycle")
+            self._note(at, "a runbook cannot start another runbook")
         elif method is None and verb not in self._verbs.jobs:
-            self._unknown(at, "verb", verb, {*self._verbs.jobs, *self._verbs.methods})
+            self._unknown(at, "job or method", verb, {*self._verbs.jobs, *self._verbs.methods})
         elif step.action is Action.CHECK and not (method and method.reads):
-            self._note(at, f"{verb} may change something: use `do`")
+            self._note(at, f"{verb} is not read-only: use `do`")
         elif method and step.force:
-            self._note(fields["force"], "only a job is forced like this; the fields of a method stand in `with`")
+            self._note(fields["force"], "force applies only to jobs; put the fields of a method in `with`")
         for key, node in self._get(fields, "with", {}).items():
             secret = method is not None and key in SECRET_FIELDS
             if method and key not in method.fields:
                 self._unknown(node, "field", key, method.fields)
             elif secret and "${{" not in str(node.value):
-                self._note(node, f"{key} must not stand in the runbook: use a secret parameter")
+                self._note(node, f"{key} must not be written in the runbook: use a secret parameter")
             elif method and "${{" not in str(node.plain()):
                 try:
                     method.validate({key: node.plain()})
@@ -223,12 +229,12 @@ class _Reader:
     def _script(self, step: Step, fields: Fields, names: Names) -> None:
         self._has_scripts = True
         if "${{" in step.subject:
-            self._note(fields["run"], "nothing is filled into a script: pass values as variables in `with`")
+            self._note(fields["run"], "expressions are not allowed in a script: pass values as variables in `with`")
         if len(step.subject.encode()) > FILLED_BYTES_MAX:
-            self._note(fields["run"], f"a script is a text of at most {FILLED_BYTES_MAX} bytes")
+            self._note(fields["run"], f"a script can be at most {FILLED_BYTES_MAX} bytes long")
         for key, node in self._get(fields, "with", {}).items():
             if not re.fullmatch(r"[A-Z][A-Z0-9_]*", key):
-                self._note(node, "the name of a script's variable has capital letters, digits and _")
+                self._note(node, "a script variable name must consist of uppercase letters, digits and _")
             self._templates(node, names, takes_secret=True)
 
     def _address(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
@@ -246,7 +252,7 @@ class _Reader:
         count = fields.get("count", Node(value=1, line=0))
         self._templates(count, names)
         if "${{" not in str(count.value) and count.value not in range(1, APPROVALS_MAX + 1):
-            self._note(count, f"count is 1 to {APPROVALS_MAX}")
+            self._note(count, f"count must be between 1 and {APPROVALS_MAX}")
         return {"role": role, "count": count.plain()}
 
     def _text(self, fields: Fields, key: str, names: Names) -> str:
@@ -282,9 +288,11 @@ class _Reader:
         for variable, field in references(expression):
             name = f"{variable}.{field}" if field else variable
             if name in self._secrets:
-                self._note(node, f"{name} is secret: it can only be a whole secret field, or a script's variable")
+                self._note(
+                    node, f"{name} is secret: use it only as the entire value of a secret field or script variable"
+                )
             elif variable == "steps" and name not in names:
-                self._note(node, f"{name} is no step that has ended by then: a wrong id, or a cycle")
+                self._note(node, f"{name} is not an earlier step: check the id and the order of the steps")
             elif variable not in names and f"{variable}.{field}" not in names:
                 self._unknown(node, "name", name, names)
 
@@ -297,7 +305,7 @@ class _Reader:
                 if not _FORMER_DURATION.fullmatch(text):
                     self._new_spellings.add(fields[key].line)
                 return ms
-        self._note(fields[key], f"{key} is a time such as 30s, 5m, 2h or 1d")
+        self._note(fields[key], f"{key} must be a duration such as 30s, 5m, 2h or 1d")
         return 0
 
     def _choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
@@ -309,7 +317,7 @@ class _Reader:
 
     def _fields(self, node: Node, known: Collection[str]) -> Fields:
         if not isinstance(node.value, dict):
-            self._note(node, f"expected a mapping with some of: {', '.join(known)}")
+            self._note(node, f"expected a mapping; allowed keys: {', '.join(known)}")
             return {}
         for key in node.value.keys() - set(known):
             self._unknown(node.value[key], "field", key, known)

@@ -20,22 +20,24 @@ def bind(
     runbook: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the parameters as expressions see them, and the secrets by their handles. Raises InvalidArgument."""
-    see = "`dwctl runbook show` lists the parameters"
+    see = "run `dwctl runbook show` to list the parameters"
     if unknown := sorted({*given, *secrets} - {one.name for one in runbook.parameters}):
         raise InvalidArgument("runbook.parameter", f"{runbook.name} has no parameter {unknown[0][:64]!r}", hint=see)
     if sum(len(text.encode()) for text in (*given.values(), *secrets.values())) > BYTES_MAX:
-        raise InvalidArgument("runbook.parameter", f"the parameters of a run have at most {BYTES_MAX} bytes")
+        raise InvalidArgument("runbook.parameter", f"the parameters of a run can total at most {BYTES_MAX} bytes")
     if any(map(has_controls, given.values())):
-        raise InvalidArgument("runbook.parameter", "a parameter holds a character that would steer a terminal")
+        raise InvalidArgument("runbook.parameter", "parameters must not contain control characters")
     values, hidden = {}, {}
     for one in runbook.parameters:
         right, wrong = (secrets, given) if one.secret else (given, secrets)
-        how = f"say `dwctl runbook run --secret {one.name}=FILE`" if one.secret else f"say {one.name}=VALUE"
+        how = f"use `dwctl runbook run --secret {one.name}=FILE`" if one.secret else f"pass {one.name}=VALUE"
         if one.name in wrong:
-            raise InvalidArgument("runbook.parameter", f"{one.name} is {'a' if one.secret else 'no'} secret", hint=how)
+            raise InvalidArgument(
+                "runbook.parameter", f"{one.name} is {'a' if one.secret else 'not a'} secret", hint=how
+            )
         text = right.get(one.name)
         if one.required and not text:
-            raise InvalidArgument("runbook.parameter", f"{runbook.name} needs {one.name}", hint=f"{how}; {see}")
+            raise InvalidArgument("runbook.parameter", f"{runbook.name} requires {one.name}", hint=f"{how}; {see}")
         if one.secret and text is not None and not text.strip():
             raise InvalidArgument("runbook.parameter", f"the secret {one.name} is empty", hint=how)
         if one.secret and text:
@@ -55,4 +57,4 @@ def _typed(parameter: Parameter, text: str) -> Any:
         case "boolean" if (truth := parse_boolean(text)) is not None:
             return truth
         case _:
-            raise InvalidArgument("runbook.parameter", f"{parameter.name} must be of the type {parameter.type}")
+            raise InvalidArgument("runbook.parameter", f"{parameter.name} must be of type {parameter.type}")

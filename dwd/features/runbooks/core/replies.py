@@ -44,13 +44,13 @@ def next_move(entry: Entry, job: str) -> str:
     want, place = wanted(entry), f"--step {shell_word(entry.path)}"
     if want == APPROVAL:
         missing = entry.input["count"] - len(entry.replies)
-        return f"{missing} more of the role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
+        return f"{missing} more with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
         return f"answer with: dwctl runbook answer {job} {'|'.join(map(shell_word, choices(entry))) or 'TEXT'} {place}"
     if is_handed_out(entry):
-        return f"the starter's dwctl runs the script; if that died: dwctl runbook answer {job} done|again|fail {place}"
+        return f"dwctl is running the script; if that process died: dwctl runbook answer {job} done|again|fail {place}"
     if want == SCRIPT:
-        return f"the starter runs the script: dwctl runbook status {job} --follow --allow-scripts"
+        return f"whoever started the run must run the script: dwctl runbook status {job} --follow --allow-scripts"
     return ""
 
 
@@ -58,16 +58,18 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds an approval or a refusal. Raises Conflict, PermissionDenied."""
     _require(entry, APPROVAL)
     if actor.role < Role[entry.input["role"].upper()]:
-        message = f"{entry.path} is for the role {entry.input['role']} to approve"
-        raise PermissionDenied("runbook.role", message, hint="`dwctl operator list` shows who has it")
+        message = f"approving {entry.path} requires the role {entry.input['role']}"
+        raise PermissionDenied("runbook.role", message, hint="run `dwctl operator list` to see who has that role")
     if not actor.person or not starter.person:
-        message = "it is no longer known who made the token of the starter or of the approver"
-        raise PermissionDenied("runbook.four_eyes", message, hint="use a token that an operator made")
+        message = "cannot determine who created the token that started this run or the token that approves it"
+        raise PermissionDenied("runbook.four_eyes", message, hint="use a token created by an operator")
     if actor.person == starter.person:
-        message = f"{starter.person} started this run, and cannot approve it, with a token either"
-        raise PermissionDenied("runbook.four_eyes", message, hint="ask another operator")
+        message = f"{starter.person} started this run and cannot approve it, even with a token"
+        raise PermissionDenied("runbook.four_eyes", message, hint="ask another operator to approve")
     if reply.agrees and any(one.person == actor.person for one in entry.replies):
-        raise Conflict("runbook.approved", f"{actor.person} has approved already", hint="ask another operator")
+        raise Conflict(
+            "runbook.approved", f"{actor.person} has already approved", hint="ask another operator to approve"
+        )
     return replace(entry, replies=(*entry.replies, replace(reply, text=clipped(reply.text, COMMENT_BYTES_MAX))))
 
 
@@ -77,15 +79,15 @@ def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     A script that was handed out takes an answer too: only a person can know that its dwctl has died.
     """
     if is_handed_out(entry):
-        entry = in_doubt(entry, "its script did not report")
+        entry = in_doubt(entry, "the script did not report a result")
     _require(entry, ANSWER)
     if actor.role < starter.role:
-        message = f"this run takes answers from the role {starter.role.name.lower()}"
-        raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
+        message = f"answering in this run requires the role {starter.role.name.lower()}"
+        raise PermissionDenied("runbook.role", message, hint=f"contact {starter.name}")
     if choices(entry) and reply.text not in choices(entry):
-        raise InvalidArgument("runbook.answer", f"the answer is one of: {', '.join(choices(entry))}")
+        raise InvalidArgument("runbook.answer", f"the answer must be one of: {', '.join(choices(entry))}")
     if clipped(reply.text, COMMENT_BYTES_MAX) != reply.text.strip():
-        raise InvalidArgument("runbook.answer", f"an answer is a text of at most {COMMENT_BYTES_MAX} bytes")
+        raise InvalidArgument("runbook.answer", f"an answer must be text of at most {COMMENT_BYTES_MAX} bytes")
     require_placed({"an answer": reply.text}, of_job=False)
     return replace(entry, replies=(replace(reply, text=reply.text.strip()),))
 
@@ -94,9 +96,9 @@ def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Notes that the script is handed out, which happens once."""
     _require_script(entry, starter, actor)
     if entry.claimed:
-        raise Conflict("runbook.claimed", f"the script of {entry.path} was handed out already")
+        raise Conflict("runbook.claimed", f"the script of {entry.path} has already been claimed")
     if reply.unix_ms >= entry.tried_unix_ms + entry.timeout_ms:
-        raise Conflict("runbook.not_waiting", f"the time for the script of {entry.path} is over")
+        raise Conflict("runbook.not_waiting", f"the script of {entry.path} has timed out")
     return replace(entry, claimed=True)
 
 
@@ -109,13 +111,13 @@ def reported(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
     """Notes that the script was stopped before its end."""
     _require_claim(entry, starter, actor)
-    return in_doubt(entry, "its script was interrupted")
+    return in_doubt(entry, "the script was interrupted")
 
 
 def of_attempt(entry: Entry, attempt: int) -> Entry:
     """Returns the step. Raises Conflict where a dwctl speaks of a script that has been handed out again since."""
     if attempt not in {0, entry.tried_unix_ms}:
-        raise Conflict("runbook.not_waiting", f"{entry.path} was begun again", hint="see `dwctl runbook status`")
+        raise Conflict("runbook.not_waiting", f"{entry.path} was restarted", hint="see `dwctl runbook status`")
     return entry
 
 
@@ -126,13 +128,13 @@ def settled(entry: Entry) -> Entry | None:
     last, done = entry.replies[-1], replace(entry, state=State.DONE, error="")
     if entry.state is State.DOUBTFUL:
         state = {"done": State.DONE, "again": State.RETRYING, "fail": State.FAILED}[last.text]
-        return replace(entry, state=state, error=f"it was in doubt, and {last.by} said: {last.text}")
+        return replace(entry, state=state, error=f"the outcome was unknown, and {last.by} answered: {last.text}")
     if entry.action is Action.RUN:
         return done if last.agrees else failed(entry, "the script failed")
     if entry.action is Action.ASK:
         return replace(done, output={"answer": last.text, "by": last.by})
     if not last.agrees:
-        return failed(entry, f"{last.by} refused. {last.text}")
+        return failed(entry, f"{last.by} rejected the step. {last.text}")
     enough = len(entry.replies) >= entry.input["count"]
     return replace(done, output={"by": [one.by for one in entry.replies]}) if enough else None
 
@@ -146,16 +148,16 @@ def with_last_words(entry: Entry) -> Entry:
 
 def _require_script(entry: Entry, starter: Actor, actor: Actor) -> None:
     if actor.name != starter.name or actor.role < starter.role:
-        raise PermissionDenied("runbook.not_starter", f"only {starter.name} runs the scripts of this run")
+        raise PermissionDenied("runbook.not_starter", f"only {starter.name} can run the scripts of this run")
     _require(entry, SCRIPT)
 
 
 def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
     _require_script(entry, starter, actor)
     if not entry.claimed:
-        raise Conflict("runbook.not_claimed", f"the script of {entry.path} was not handed out")
+        raise Conflict("runbook.not_claimed", f"the script of {entry.path} has not been claimed")
 
 
 def _require(entry: Entry, want: str) -> None:
     if wanted(entry) != want:
-        raise Conflict("runbook.not_waiting", f"{entry.path} waits for no {want}", hint="see `dwctl runbook status`")
+        raise Conflict("runbook.not_waiting", f"{entry.path} has no pending {want}", hint="see `dwctl runbook status`")

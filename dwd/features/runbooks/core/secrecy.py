@@ -39,9 +39,9 @@ def require_placed(request: Mapping[str, Any], *, of_job: bool) -> None:
     for name, value in request.items():
         if name in SECRET_FIELDS and not of_job:
             if value and not str(value).startswith(_MARK):
-                raise InvalidArgument("runbook.secret", f"{name} takes a secret parameter or a secret output")
+                raise InvalidArgument("runbook.secret", f"{name} must be a secret parameter or a secret output")
         elif _MARK in str(value):
-            raise InvalidArgument("runbook.secret", f"{name} is no place for a secret: others could read it there")
+            raise InvalidArgument("runbook.secret", f"{name} cannot contain a secret, because others could read it")
 
 
 def revealed(request: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str, Any]:

@@ -30,7 +30,7 @@ def pieces(text: str) -> list[str]:
     for part in rest:
         expression, closed, after = part.partition("}}")
         if not closed:
-            raise InvalidArgument("runbook.expression", "${{ is not closed by }}")
+            raise InvalidArgument("runbook.expression", "${{ has no closing }}")
         found += [expression.strip(), after]
     return found
 
@@ -58,14 +58,14 @@ def value_of(expression: str, variables: Variables) -> Any:
     used = references(expression)
     steps = {field: variables["steps"].get(field) for name, field in used if name == "steps"}
     if unknown := sorted(name for name, output in steps.items() if output is UNKNOWN):
-        raise Unforeseen("runbook.unforeseen", f"it depends on what comes of {', '.join(unknown)}")
+        raise Unforeseen("runbook.unforeseen", f"depends on the result of {', '.join(unknown)}")
     return cel.evaluate(expression, {name: variables.get(name) for name, _ in used} | {"steps": steps})
 
 
 def holds(expression: str, variables: Variables) -> bool:
     verdict = value_of(expression, variables)
     if not isinstance(verdict, bool):
-        raise InvalidArgument("runbook.expression", f"`{expression[:80]}` is neither true nor false")
+        raise InvalidArgument("runbook.expression", f"`{expression[:80]}` is not a boolean")
     return verdict
 
 
@@ -79,7 +79,7 @@ def filled(value: Any, variables: Variables) -> Any:
         sole = sole_expression(value)
         value = value_of(sole, variables) if sole else worded(value, variables)
     if len(json.dumps(value)) > FILLED_BYTES_MAX:
-        raise InvalidArgument("runbook.expression", f"the input of a step has at most {FILLED_BYTES_MAX} bytes")
+        raise InvalidArgument("runbook.expression", f"the input of a step can be at most {FILLED_BYTES_MAX} bytes long")
     return value
 
 

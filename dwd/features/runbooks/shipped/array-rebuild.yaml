@@ -1,12 +1,12 @@
 name: array-rebuild
-summary: Rebuild what a failing device holds, and retire it.
+summary: Rebuild the data of a failing device, then retire the device.
 description: |
-  The data goes to the other devices, so add one first if the profiles need them all.
-  Until the device is retired, cancelling the run takes it back.
+  The data moves to the other devices. If the storage profiles need all current devices, add one first.
+  Until the device is retired, cancelling the run returns it to service.
 parameters:
-  device: {required: true, description: "Its id, as `dwctl device list` shows it."}
-  approvals: {type: integer, default: 1, description: How many other operators must agree; 0 for none.}
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  device: {required: true, description: "Device ID, as shown by `dwctl device list`."}
+  approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: state
     title: Find the device
@@ -14,7 +14,7 @@ steps:
     expect: result.devices.exists_one(d, d.id.startsWith(params.device))
     keep: result.devices.filter(d, d.id.startsWith(params.device))[0].state
   - id: drain
-    title: Move its data, unless it is dead
+    title: Drain the device, unless it has failed or is lost
     if: "!(steps.state in ['failed', 'lost'])"
     do: device.drain
     with: &device
@@ -22,18 +22,18 @@ steps:
     undo:
       - {id: undrain, do: device.undrain, with: *device}
   - id: whole
-    title: Every block has its redundancy
+    title: Wait for full redundancy
     check: Admin/ClusterStatus
     expect: result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'
     keep: result.redundancy
     timeout: 2d
   - id: recount
-    title: Count the fragments on the devices themselves
+    title: Verify the fragments on the devices
     do: cluster.verify
   - id: approval
-    title: Get a second pair of eyes
+    title: Get approval
     if: params.approvals > 0
-    approve: Retire device ${{ params.device }} for good? Its data is rebuilt elsewhere.
+    approve: Permanently retire device ${{ params.device }}? Its data has been rebuilt on other devices.
     role: operator
     count: ${{ params.approvals }}
   - id: retire
@@ -42,8 +42,8 @@ steps:
     with: *device
     retry: {attempts: 5, pause: 10s}
   - id: tell
-    title: Tell the team
-    notify: Device ${{ params.device }} is retired, and can be pulled.
+    title: Notify the team
+    notify: Device ${{ params.device }} is retired and can be removed.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}
     optional: true

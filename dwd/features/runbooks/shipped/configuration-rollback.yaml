@@ -1,18 +1,19 @@
 name: configuration-rollback
-summary: Go back to earlier settings, an earlier layout, or both.
+summary: Roll back the settings, the layout, or both.
 description: |
-  The settings go back first. They stay so if the layout fails: an undo could take back later changes of others.
-  Automatic layouts stay off after the layout went back, or the cluster would leave it at once.
-  Each node's `dwd.toml` is yours to roll back.
+  The settings are rolled back first. This is not undone if the layout rollback fails,
+  because that could revert later changes made by others.
+  Automatic layouts stay off after a layout rollback; otherwise the cluster would replace the layout immediately.
+  Roll back each node's `dwd.toml` manually.
 parameters:
-  settings: {type: integer, default: -1, description: The version of the settings to go back to; -1 leaves them.}
-  layout: {type: boolean, default: true, description: Whether to go back to an earlier layout.}
-  epoch: {type: integer, description: The layout to go back to; 0 is the one before the newest.}
-  approvals: {type: integer, default: 1, description: How many other operators must agree; 0 for none.}
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  settings: {type: integer, default: -1, description: Settings version to roll back to; -1 keeps the current settings.}
+  layout: {type: boolean, default: true, description: Whether to roll back the layout.}
+  epoch: {type: integer, description: Layout epoch to roll back to; 0 means the previous layout.}
+  approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: planned
-    title: The earlier settings are kept, and fit
+    title: Check that the earlier settings exist and are valid
     if: params.settings >= 0
     check: ClusterSettings/PlanSettings
     with:
@@ -21,15 +22,15 @@ steps:
     keep: >-
       {'base': result.base_version, 'changes': result.changes,
       'told': result.effects.map(e, e.name + '=' + e.after) + result.dangers}
-    say: The settings stand at version ${{ result.base_version }}.
+    say: The settings are at version ${{ result.base_version }}.
   - id: settings_approval
-    title: Get a second pair of eyes for the settings
+    title: Get approval for the settings
     if: params.settings >= 0 && steps.planned.changes && params.approvals > 0
-    approve: Go back to version ${{ params.settings }} of the settings? That means ${{ steps.planned.told }}.
+    approve: Roll back the settings to version ${{ params.settings }}? The changes are ${{ steps.planned.told }}.
     role: operator
     count: ${{ params.approvals }}
   - id: settings
-    title: Put the earlier settings in force
+    title: Apply the earlier settings
     if: params.settings >= 0 && steps.planned.changes
     do: ClusterSettings/ChangeSettings
     with:
@@ -38,14 +39,14 @@ steps:
       if_version: ${{ steps.planned.base }}
     keep: result.version
   - id: automatic
-    title: An earlier layout is kept
+    title: Check that the earlier layout exists
     if: params.layout
     check: Layouts/ShowLayout
     expect: result.epochs.exists(e, e.epoch < result.epoch && params.epoch in [0, e.epoch])
     keep: result.automatic
-    say: Layout ${{ result.epoch }} is in force; kept are ${{ result.epochs.map(e, e.epoch) }}.
+    say: Layout ${{ result.epoch }} is active. The stored layouts are ${{ result.epochs.map(e, e.epoch) }}.
   - id: manual
-    title: Turn automatic layouts off
+    title: Turn off automatic layouts
     if: params.layout && steps.automatic
     do: Layouts/SetLayoutAutomatic
     with: {automatic: false}
@@ -64,21 +65,23 @@ steps:
     undo:
       - {id: unstage, do: Layouts/DropStagedLayout, idempotent: true}
   - id: approval
-    title: Get a second pair of eyes
+    title: Get approval
     if: params.layout && params.approvals > 0
-    approve: Go back to the earlier layout? That moves ${{ human_bytes(steps.staged.moved) }}.
+    approve: Roll back to the earlier layout? This moves ${{ human_bytes(steps.staged.moved) }}.
     role: operator
     count: ${{ params.approvals }}
   - id: apply
-    title: Put it in force
+    title: Apply the earlier layout
     if: params.layout && steps.staged.changes
     do: Layouts/ApplyLayout
     with:
       hash: ${{ steps.staged.hash }}
     keep: result.epoch
   - id: tell
-    title: Tell the team
-    notify: The configuration was rolled back. After a layout, `dwctl layout auto on` lets it follow the members again.
+    title: Notify the team
+    notify: >-
+      The configuration was rolled back.
+      After a layout rollback, run `dwctl layout auto on` to resume automatic layouts.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}
     optional: true

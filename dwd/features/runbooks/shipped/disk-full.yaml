@@ -1,38 +1,38 @@
 name: disk-full
-summary: Find what fills the devices, and see room made.
-description: Deletes nothing by itself. Once there is room, it retries the repairs that were parked.
+summary: Find full devices and free up space.
+description: Does not delete anything. When there is free space again, it retries deferred repairs.
 parameters:
   free_percent: {type: integer, default: 10, description: A device with less free space counts as full.}
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: full
-    title: Find the devices that are full
+    title: Find full devices
     check: Devices/ListDevices
     keep: >-
       result.devices.filter(d,
       d.answered && (d.state == 'full' || d.free_bytes * 100 < d.total_bytes * params.free_percent)
       ).map(d, d.node_name + ':' + d.path)
   - id: relief
-    title: Make room, if any is full
+    title: Free up space if a device is full
     if: size(steps.full) > 0
     steps:
       - id: usage
-        title: See what is stored
+        title: Check storage usage
         check: Admin/ClusterStatus
         keep: result.usage
-        say: ${{ result.redundancy.gc_pending }} deleted blocks wait to be collected.
+        say: ${{ result.redundancy.gc_pending }} deleted blocks are waiting for garbage collection.
         optional: true
       - id: room
-        title: Make room
+        title: Free up space
         ask: |
-          These are full: ${{ steps.full }}. Do one of these, then answer `done`.
+          These devices are full: ${{ steps.full }}. Do one of the following, then answer `done`.
 
           - Add a device or a node.
-          - Delete objects, or let lifecycle rules do so. `dwctl bucket list` shows sizes.
-          - Answer `accept` to go on as it is.
+          - Delete objects, or expire them with lifecycle rules. `dwctl bucket list` shows sizes.
+          - Answer `accept` to continue without freeing space.
         choices: [done, accept]
       - id: relieved
-        title: No device is full
+        title: Wait until no device is full
         if: steps.room.answer == 'done'
         check: Devices/ListDevices
         expect: >-
@@ -41,12 +41,12 @@ steps:
         keep: size(result.devices)
         timeout: 6h
   - id: repairs
-    title: Retry parked repairs
+    title: Retry deferred repairs
     do: Healing/RetryRepairs
     idempotent: true
   - id: tell
-    title: Tell the team
-    notify: ${{ size(steps.full) }} devices were full, and were seen to.
+    title: Notify the team
+    notify: The disk-full runbook has finished. It found ${{ size(steps.full) }} full devices.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}
     optional: true

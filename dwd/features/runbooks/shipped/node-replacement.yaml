@@ -1,14 +1,14 @@
 name: node-replacement
-summary: Put a new node in the place of an old or dead one.
-description: Join the new node first, with `dwctl node join-token` and `dwd join`. The old one is removed for good.
+summary: Replace an old or failed node with a new node.
+description: Join the new node first, with `dwctl node join-token` and `dwd join`. The old node is permanently removed.
 parameters:
-  node: {required: true, description: The node that goes.}
-  successor: {required: true, description: The node that takes its place.}
-  approvals: {type: integer, default: 1, description: How many other operators must agree; 0 for none.}
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  node: {required: true, description: Node to remove.}
+  successor: {required: true, description: Node that replaces it.}
+  approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: plan
-    title: The successor can take over
+    title: Check that the new node can take over
     check: Jobs/PlanJob
     with:
       kind: node.replace
@@ -17,26 +17,26 @@ steps:
         successor: ${{ params.successor }}
     keep: result.lines + result.estimates + result.warnings
   - id: approval
-    title: Get a second pair of eyes
+    title: Get approval
     if: params.approvals > 0
-    approve: Replace ${{ params.node }} by ${{ params.successor }}? ${{ steps.plan }}
+    approve: Replace ${{ params.node }} with ${{ params.successor }}? ${{ steps.plan }}
     role: operator
     count: ${{ params.approvals }}
   - id: replace
-    title: Move votes and data, and remove the node
+    title: Move Raft replicas and data, then remove the old node
     do: node.replace
     with: *nodes
   - id: whole
-    title: Every block has its redundancy
+    title: Wait for full redundancy
     check: Admin/ClusterStatus
     expect: result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'
     keep: result.redundancy
     timeout: 2d
   - id: recount
-    title: Count the fragments on the devices themselves
+    title: Verify the fragments on the devices
     do: cluster.verify
   - id: tell
-    title: Tell the team
+    title: Notify the team
     notify: Node ${{ params.successor }} has replaced ${{ params.node }}.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}

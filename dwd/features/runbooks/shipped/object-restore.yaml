@@ -1,18 +1,18 @@
 name: object-restore
-summary: Bring one object back from a backup.
-description: Restores the key, and with it every key that begins with it. The dry run says how many those are.
+summary: Restore one object from a backup.
+description: Restores the key and every other key that has it as a prefix. A dry run shows how many match.
 parameters:
-  repo: {required: true, description: The repository of backups.}
-  bucket: {required: true, description: The bucket as it is named in the backup.}
-  key: {required: true, description: The key of the object.}
-  backup: {description: The backup to take; else the latest state.}
+  repo: {required: true, description: Backup repository.}
+  bucket: {required: true, description: Bucket name in the backup.}
+  key: {required: true, description: Object key.}
+  backup: {description: Backup to restore. Defaults to the latest state.}
   to_bucket: {description: Restore into this bucket instead.}
-  overwrite: {type: boolean, description: Replace what is there. Only this needs approval.}
-  approvals: {type: integer, default: 1, description: How many other operators must agree; 0 for none.}
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  overwrite: {type: boolean, description: Replace existing objects. Approval is required only with this option.}
+  approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: plan
-    title: The backup can be restored
+    title: Check that the backup can be restored
     check: Jobs/PlanJob
     with:
       kind: backup.restore
@@ -25,25 +25,25 @@ steps:
         overwrite: "${{ params.overwrite ? 'true' : 'false' }}"
     keep: result.lines + result.estimates + result.warnings
   - id: approval
-    title: Get a second pair of eyes
+    title: Get approval
     if: params.approvals > 0 && params.overwrite
-    approve: Restore over what is there? ${{ steps.plan }}
+    approve: Overwrite existing objects? ${{ steps.plan }}
     role: operator
     count: ${{ params.approvals }}
   - id: restore
-    title: Restore, and prove the content
+    title: Restore and verify the data
     do: backup.restore
     with: *what
   - id: there
-    title: The object is there
+    title: Check that the object exists
     check: Admin/StatObject
     with:
       bucket: "${{ params.to_bucket != '' ? params.to_bucket : params.bucket }}"
       key: ${{ params.key }}
-    say: It has ${{ human_bytes(result.size) }}.
+    say: Its size is ${{ human_bytes(result.size) }}.
   - id: tell
-    title: Tell the team
-    notify: A restore of ${{ params.bucket }} from ${{ params.repo }} is done and proven.
+    title: Notify the team
+    notify: The restore of ${{ params.bucket }} from ${{ params.repo }} is complete and verified.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}
     optional: true

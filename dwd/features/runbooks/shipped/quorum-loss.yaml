@@ -1,20 +1,20 @@
 name: quorum-loss
-summary: Come back after a majority of the voters was lost.
+summary: Recover after a majority of the voters is lost.
 description: |
-  No job runs while control has no quorum, so this has two halves.
+  No job can run while the control group has no quorum, so this runbook has two parts.
 
-  1. Make a **dry run**. It works without a quorum, and prints the command that recovers, with what may be lost.
-  2. After that command, **run** it. It waits for the groups, and counts every fragment.
+  1. Do a **dry run**. It works without quorum, and prints the recovery command and what may be lost.
+  2. After the recovery command, **run** the runbook. It waits for the groups and verifies every fragment.
 
-  Bring nodes back instead if you can: a recovery may lose acknowledged writes.
+  If possible, bring the lost nodes back instead: a recovery may lose acknowledged writes.
 parameters:
-  notify: {description: "A webhook to tell, as REMOTE or REMOTE/PATH; the log is always told."}
+  notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
   - id: health
-    title: Look at the cluster
+    title: Check the cluster status
     check: Admin/ClusterStatus
     keep: result.health
-    say: It is ${{ result.health }}; ${{ result.nodes.map(n, n.name + ' is ' + n.state) }}.
+    say: The cluster is ${{ result.health }}; ${{ result.nodes.map(n, n.name + ' is ' + n.state) }}.
   - id: plan
     title: Plan the recovery
     if: steps.health == 'unavailable'
@@ -23,25 +23,25 @@ steps:
     say: >-
       ${{ size(result.groups) }} groups have no quorum, and
       ${{ size(result.groups.filter(g, g.losses_possible)) }} of them may lose acknowledged writes.
-      Make sure that ${{ result.gone.map(n, n.name) }} never start again. Then say
+      Make sure that ${{ result.gone.map(n, n.name) }} never start again. Then run
       `dwctl cluster recover apply --hash ${{ result.hash }}`.
   - id: recovered
     title: Recover
     if: steps.health == 'unavailable'
-    ask: Has the command ended?
+    ask: Has the recovery command finished?
     choices: [yes]
   - id: serving
-    title: Every group has a leader
+    title: Wait until every group has a leader
     check: Admin/ClusterStatus
     expect: result.health != 'unavailable'
     keep: result.recovery_epoch
     timeout: 10m
   - id: recount
-    title: Count every fragment, and have the missing ones rebuilt
+    title: Verify every fragment and rebuild the missing ones
     do: cluster.verify
   - id: tell
-    title: Tell the team
-    notify: The cluster serves again. `dwctl cluster recover history` says what may be lost.
+    title: Notify the team
+    notify: The cluster is available again. Run `dwctl cluster recover history` to see what may be lost.
     to: ${{ params.notify }}
     retry: {attempts: 3, pause: 5s}
     optional: true

@@ -21,7 +21,7 @@ def operator_requester(context: FeatureContext, peer: Peer) -> Requester:
         except PermissionDenied as error:
             raise Unauthenticated(error.code, error.message, hint=error.hint) from None
         if not in_force:
-            message = f"{peer} has expired, or has another role now"
+            message = f"{peer} has expired, or its role has changed"
             raise Unauthenticated("operator.changed", message, hint="send the query again")
 
     return Requester(request=served(), caller=OPERATOR, role=role, confirm=confirm)

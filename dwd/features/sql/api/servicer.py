@@ -77,10 +77,10 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             found: pb.QueryInfo = answers[0]
             return found
         if silent:
-            message = f"the query was not found, but it may run on a node that did not answer: {first_few(silent)}"
-            raise Unavailable("sql.not_everywhere", message, hint="try again; a query also ends by its time-out")
-        message = f"no query {request.id[:40]!r} that you may cancel is under way"
-        raise NotFound("sql.no_such_query", message, hint="`dwctl sql running` lists them")
+            message = f"query not found, but it may be running on an unreachable node: {first_few(silent)}"
+            raise Unavailable("sql.not_everywhere", message, hint="try again, or wait for the query to time out")
+        message = f"no running query {request.id[:40]!r} that you are allowed to cancel"
+        raise NotFound("sql.no_such_query", message, hint="run `dwctl sql running` to list queries")
 
     async def GetSqlUsage(self, request: pb.GetSqlUsageRequest, context: Context) -> pb.SqlUsage:
         own = self._only_own(peer_of(context), SEE_ALL)

@@ -22,14 +22,14 @@ def statement_of(request: pb.RunQueryRequest) -> Statement:
     """Raises InvalidArgument."""
     mode, encoding = request.mode or Mode.RUN, request.encoding or Encoding.JSON
     if mode not in tuple(Mode) or encoding not in _ENCODINGS or not request.timeout_seconds >= 0:
-        hint = f"the modes are {', '.join(Mode)}; the encodings are {', '.join(_ENCODINGS)}"
-        raise InvalidArgument("sql.invalid_request", "the mode, encoding or time-out is none that exists", hint=hint)
+        hint = f"valid modes: {', '.join(Mode)}; valid encodings: {', '.join(_ENCODINGS)}"
+        raise InvalidArgument("sql.invalid_request", "invalid mode, encoding or timeout", hint=hint)
     if (
         len(request.parameters) > VALUES_MAX
         or sum(1 + len(one.items) for one in request.parameters.values()) > VALUES_MAX
     ):
-        message = f"the parameters hold more than {VALUES_MAX} values"
-        raise Failure.TOO_LONG.error(message, hint="store a long list as an object, and join it")
+        message = f"the parameters contain more than {VALUES_MAX} values"
+        raise Failure.TOO_LONG.error(message, hint="store a long list as an object and join with it")
     return Statement(
         text=request.text,
         parameters={name: _value(name, value) for name, value in request.parameters.items()},

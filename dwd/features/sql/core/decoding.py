@@ -9,7 +9,9 @@ from itertools import chain
 
 from dwd.features.sql.core.errors import Failure
 
-ENCODING_HINT = "name the file's encoding, such as encoding => 'windows-1252' for Excel in Western Europe and America"
+ENCODING_HINT = (
+    "specify the file's encoding, such as encoding => 'windows-1252' for Excel in Western Europe and the Americas"
+)
 _NAMES = (
     *("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be", "ascii", "latin-1"),
     *(f"cp{page}" for page in (437, 850, 852, 866, 874, 932, 949, 950, *range(1250, 1259))),
@@ -72,7 +74,7 @@ def _transcoded(chunks: Iterator[bytes], path: str, name: str) -> Iterator[bytes
         except UnicodeDecodeError as error:
             line += error.object[: error.start].decode(name, "replace").count("\n")
             raise Failure.INVALID_FILE.error(
-                f"line {line} of {path} is not {name.upper()}", hint=ENCODING_HINT
+                f"line {line} of {path} is not valid {name.upper()}", hint=ENCODING_HINT
             ) from None
         line += text.count("\n")
         yield text.encode()

@@ -37,62 +37,74 @@ class Failure(Enum):
     """The ways in which a query fails. The code of each is "sql." and its name in lower case."""
 
     EMPTY = ("42601", InvalidArgument, "send one query, such as: select 1")
-    SYNTAX = ("42601", InvalidArgument, "the language is DuckDB's SELECT; see `dwctl help sql.md`")
+    SYNTAX = ("42601", InvalidArgument, "use DuckDB's SELECT syntax; see `dwctl help sql.md`")
     SEVERAL_STATEMENTS = ("42601", InvalidArgument, "send one statement at a time")
-    READ_ONLY = ("25006", InvalidArgument, "SQL only reads here; change objects through S3 or dwctl")
-    NOT_SUPPORTED = ("0A000", InvalidArgument, "`dwctl help sql.md` lists what the language has")
-    FORBIDDEN_FUNCTION = ("42501", PermissionDenied, "`dwctl help sql.md` lists the functions that are refused")
-    TOO_LONG = ("54000", InvalidArgument, "send long lists and texts as parameters")
-    TOO_COMPLEX = ("54001", InvalidArgument, "nest less deeply; WITH gives the parts names")
-    INVALID_TEXT = ("22021", InvalidArgument, "send UTF-8 without zero bytes")
-    INVALID_NAME = ("42602", InvalidArgument, "a name has 1 to 255 characters, and no control characters")
-    NO_SUCH_TABLE = ("42P01", NotFound, "SHOW TABLES lists the tables and views; read('bucket/*.csv') reads files")
-    NO_SUCH_COLUMN = ("42703", InvalidArgument, "DESCRIBE lists the columns of a table")
+    READ_ONLY = ("25006", InvalidArgument, "SQL is read-only; modify objects through S3 or dwctl")
+    NOT_SUPPORTED = ("0A000", InvalidArgument, "see `dwctl help sql.md` for the supported SQL")
+    FORBIDDEN_FUNCTION = ("42501", PermissionDenied, "see `dwctl help sql.md` for the functions that are not allowed")
+    TOO_LONG = ("54000", InvalidArgument, "send long lists and strings as parameters")
+    TOO_COMPLEX = ("54001", InvalidArgument, "reduce the nesting; use WITH to name the parts")
+    INVALID_TEXT = ("22021", InvalidArgument, "send UTF-8 without NUL bytes")
+    INVALID_NAME = ("42602", InvalidArgument, "use 1 to 255 characters and no control characters")
+    NO_SUCH_TABLE = (
+        "42P01",
+        NotFound,
+        "run SHOW TABLES to list tables and views; use read('bucket/*.csv') to read files",
+    )
+    NO_SUCH_COLUMN = ("42703", InvalidArgument, "run DESCRIBE to list the columns of a table")
     NO_SUCH_FUNCTION = ("42883", InvalidArgument, "check the name and the types of the arguments")
-    INVALID_QUERY = ("42000", InvalidArgument, "DESCRIBE lists the columns of a table, with their types")
-    MISSING_PARAMETER = ("42P02", InvalidArgument, "give a value for each parameter")
-    SURPLUS_PARAMETER = ("08P01", InvalidArgument, "give values only for the parameters that the text names")
-    MIXED_PARAMETERS = ("42601", InvalidArgument, "use one of $name, $1 and ? throughout")
+    INVALID_QUERY = ("42000", InvalidArgument, "run DESCRIBE to list the columns of a table and their types")
+    MISSING_PARAMETER = ("42P02", InvalidArgument, "pass a value for each parameter")
+    SURPLUS_PARAMETER = ("08P01", InvalidArgument, "pass values only for the parameters in the query")
+    MIXED_PARAMETERS = ("42601", InvalidArgument, "use only one parameter style: $name, $1 or ?")
     INVALID_PARAMETER = ("22023", InvalidArgument, "check the type and the range of the value")
-    INVALID_READ = ("22023", InvalidArgument, "write read('bucket/prefix/*.parquet'), or read($pattern)")
-    INVALID_DATA = ("22000", InvalidArgument, "TRY_CAST and TRY(...) give NULL for a value that does not fit")
-    CONVERSION = ("22P02", InvalidArgument, "TRY_CAST gives NULL for a value that does not fit")
+    INVALID_READ = ("22023", InvalidArgument, "use read('bucket/prefix/*.parquet') or read($pattern)")
+    INVALID_DATA = ("22000", InvalidArgument, "use TRY_CAST or TRY(...) to get NULL for invalid values")
+    CONVERSION = ("22P02", InvalidArgument, "use TRY_CAST to get NULL for values that cannot be converted")
     OUT_OF_RANGE = ("22003", InvalidArgument, "cast to a wider type first")
-    INVALID_FILE = ("22P04", InvalidArgument, "check that the object has the format that its name says")
-    NO_FILES = ("58P01", NotFound, "`dwctl object list` shows the keys; only ** reaches into folders")
-    TOO_MANY_FILES = ("54000", InvalidArgument, "write more of the key before the first wildcard")
+    INVALID_FILE = ("22P04", InvalidArgument, "check that the object's format matches its file extension")
+    NO_FILES = ("58P01", NotFound, "run `dwctl object list` to see the keys; only ** matches across folders")
+    TOO_MANY_FILES = ("54000", InvalidArgument, "use a longer key prefix before the first wildcard")
     FILE_CHANGED = ("40001", Conflict, "run the query again")
     INJECTION = ("42501", PermissionDenied, "send values as parameters; see `dwctl help sql-secure-patterns.md`")
-    TIMEOUT = ("57014", DeadlineExceeded, "read fewer files or rows, or ask an admin for more time")
+    TIMEOUT = ("57014", DeadlineExceeded, "read fewer files or rows, or ask an admin to raise the time limit")
     CANCELLED = ("57014", InvalidArgument, "")
-    OUT_OF_MEMORY = ("53200", InvalidArgument, "read fewer columns or rows, or ask an admin for more memory")
-    TEMPORARY_SPACE = ("53100", InvalidArgument, "sort or join fewer rows, or ask an admin for more space")
-    TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, aggregate, or have an operator raise sql.rows")
+    OUT_OF_MEMORY = ("53200", InvalidArgument, "read fewer columns or rows, or ask an admin to raise the memory limit")
+    TEMPORARY_SPACE = (
+        "53100",
+        InvalidArgument,
+        "sort or join fewer rows, or ask an admin to raise the temporary space limit",
+    )
+    TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, aggregate, or ask an operator to raise sql.rows")
     TOO_MANY_BYTES = ("54000", InvalidArgument, "read fewer files or columns")
-    BUSY = ("53300", Busy, "try again in a moment")
-    TOO_MANY_FAILURES = ("53400", Busy, "wait a little; queries that succeed are soon no longer delayed")
-    ALLOWANCE = ("53400", PermissionDenied, "a new day begins at 00:00 UTC; an operator can raise sql.daily_bytes")
-    DISABLED = ("55000", Conflict, "ask another node, or have an operator switch sql.enabled on")
-    NO_SANDBOX = ("55000", Conflict, "the node needs Landlock; see `dwctl help harden-a-cluster`")
-    NO_SUCH_CURSOR = ("34000", NotFound, "ask the node that ran the query, or run the query again")
-    STOPPING = ("57P01", Unavailable, "ask another node")
-    PROTOCOL = ("08P01", InvalidArgument, "the client does not keep to PostgreSQL's protocol")
-    TLS_NEEDED = ("28000", PermissionDenied, "set sslmode=verify-full; the node needs [tls] sql_certificate")
-    WRONG_PASSWORD = ("28P01", Unauthenticated, "give an access key and its secret, or a token's id and the token")
+    BUSY = ("53300", Busy, "retry in a few seconds")
+    TOO_MANY_FAILURES = ("53400", Busy, "wait and retry; the delay ends soon once your queries succeed")
+    ALLOWANCE = (
+        "53400",
+        PermissionDenied,
+        "wait until the limit resets at 00:00 UTC, or ask an operator to raise sql.daily_bytes",
+    )
+    DISABLED = ("55000", Conflict, "use another node, or ask an operator to turn on sql.enabled")
+    NO_SANDBOX = ("55000", Conflict, "the node requires Landlock; see `dwctl help harden-a-cluster`")
+    NO_SUCH_CURSOR = ("34000", NotFound, "send the request to the node that ran the query, or run the query again")
+    STOPPING = ("57P01", Unavailable, "use another node")
+    PROTOCOL = ("08P01", InvalidArgument, "use a client that follows the PostgreSQL protocol")
+    TLS_NEEDED = ("28000", PermissionDenied, "set sslmode=verify-full; the node requires [tls] postgres_certificate")
+    WRONG_PASSWORD = ("28P01", Unauthenticated, "use an access key and its secret, or a token ID and the token")
     NO_SUCH_DATABASE = ("3D000", NotFound, "connect with dbname=dwd")
-    NO_SUCH_SETTING = ("42704", NotFound, "SHOW ALL lists the settings")
-    FIXED_SETTING = ("55P02", InvalidArgument, "SHOW ALL describes the settings")
+    NO_SUCH_SETTING = ("42704", NotFound, "run SHOW ALL to list the settings")
+    FIXED_SETTING = ("55P02", InvalidArgument, "run SHOW ALL to see a description of each setting")
     NO_SUCH_STATEMENT = ("26000", NotFound, "prepare it first")
     DUPLICATE_STATEMENT = ("42P05", AlreadyExists, "close it first, or choose another name")
-    NO_SUCH_PORTAL = ("34000", NotFound, "a portal ends with its transaction")
+    NO_SUCH_PORTAL = ("34000", NotFound, "a portal is closed when its transaction ends")
     DUPLICATE_PORTAL = ("42P03", AlreadyExists, "close it first, or choose another name")
-    NO_TRANSACTION = ("25P01", InvalidArgument, "BEGIN starts one")
-    IN_TRANSACTION = ("25001", InvalidArgument, "COMMIT or ROLLBACK ends it")
+    NO_TRANSACTION = ("25P01", InvalidArgument, "send BEGIN to start a transaction")
+    IN_TRANSACTION = ("25001", InvalidArgument, "send COMMIT or ROLLBACK to end the transaction")
     TRANSACTION_FAILED = ("25P02", InvalidArgument, "send ROLLBACK first")
-    NO_SUCH_SAVEPOINT = ("3B001", NotFound, "ROLLBACK ends the whole transaction")
-    IDLE = ("57P05", Unauthenticated, "connect again")
-    WORKER_LOST = ("58000", Unavailable, "try again; if it happens again, the query may need too much memory")
-    INTERNAL = (INTERNAL_STATE, Unavailable, "report this with the text of the query")
+    NO_SUCH_SAVEPOINT = ("3B001", NotFound, "send ROLLBACK to end the whole transaction")
+    IDLE = ("57P05", Unauthenticated, "reconnect")
+    WORKER_LOST = ("58000", Unavailable, "try again; if the error repeats, the query may need too much memory")
+    INTERNAL = (INTERNAL_STATE, Unavailable, "report this bug with the query text")
 
     def __new__(cls, *_: object) -> Failure:
         # Members get numbers, so that two with the same facts do not become one.
@@ -141,12 +153,12 @@ def stopping() -> DwError:
 
 def out_of_temporary_space(temporary_bytes: int) -> DwError:
     message = f"the query needs more than {format_bytes(temporary_bytes)} of temporary space"
-    hint = "narrow the query; it gets sql.temporary_space, or less while the node's disk is nearly full"
+    hint = "narrow the query; the limit is sql.temporary_space, or less while the node's disk is nearly full"
     return Failure.TEMPORARY_SPACE.error(message, hint=hint)
 
 
 def out_of_memory(memory_bytes: int) -> DwError:
-    return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(memory_bytes)}")
+    return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(memory_bytes)} of memory")
 
 
 def sqlstate(error: DwError) -> str:
@@ -166,11 +178,11 @@ def position(error: DwError) -> int:
 
 def stale_table(table: str, verb: str) -> Unavailable:
     """A result has no place for a warning, so a table that may lack its newest rows is refused."""
-    message = f"the table {table} may lack its newest rows, because its group has no quorum"
-    return Unavailable("sql.stale_table", message, hint=f"`{verb}` shows what this node has, and says how old it is")
+    message = f"table {table} may be missing its newest rows because its group has no quorum"
+    return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")
 
 
 def silent(nodes: Sequence[str]) -> Unavailable:
     """Refuses a table whose rows lie on silent nodes. A sum without their rows would look like one over all nodes."""
-    hint = f"start them, or go without their rows: add node <> '{nodes[0]}'"
-    return Unavailable("sql.node_silent", f"rows lie on nodes that do not answer: {first_few(nodes)}", hint=hint)
+    hint = f"start those nodes, or exclude their rows: add node <> '{nodes[0]}'"
+    return Unavailable("sql.node_silent", f"some rows are stored on unreachable nodes: {first_few(nodes)}", hint=hint)

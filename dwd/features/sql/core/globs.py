@@ -63,13 +63,13 @@ def parse_glob(pattern: str) -> Glob:
     try:
         BUCKET_NAME.check(bucket)
     except InvalidArgument:
-        raise _invalid(pattern, "it must begin with the name of a bucket, without wildcards") from None
+        raise _invalid(pattern, "it must start with a bucket name without wildcards") from None
     if not keys:
-        raise _invalid(pattern, "it names a bucket, but no key")
+        raise _invalid(pattern, "it has a bucket but no key")
     try:
         KEY.check(keys)
     except InvalidArgument:
-        raise _invalid(pattern, "a key is up to 1,024 bytes of UTF-8 without a zero byte") from None
+        raise _invalid(pattern, "a key must be at most 1,024 bytes of UTF-8 without NUL bytes") from None
     tokens = list(_TOKEN.finditer(keys))
     plain = next((at for at, token in enumerate(tokens) if _character(token) is None), len(tokens))
     prefix, wild = "".join(_character(token) or "" for token in tokens[:plain]), tokens[plain:]
@@ -81,7 +81,7 @@ def parse_glob(pattern: str) -> Glob:
         hidden = ["".join(map(_expression, _TOKEN.finditer(name))) for name in _HIDDEN.findall(keys, folder_end)]
         named = Pattern("(?s)" + "|".join(hidden)) if hidden else None
     except InvalidArgument:
-        raise _invalid(pattern, "it has too many wildcards, or a range that runs backwards") from None
+        raise _invalid(pattern, "it has too many wildcards or a reversed range") from None
     deep = any(token["folders"] or "/" in token[0] for token in wild)
     return Glob(bucket=bucket, prefix=prefix, rest=rest, deep=deep, named=named)
 
@@ -110,4 +110,4 @@ def _escaped(character: str) -> str:
 
 
 def _invalid(pattern: str, why: str) -> DwError:
-    return Failure.INVALID_READ.error(f"{pattern[:100]!r} is not a pattern of files: {why}")
+    return Failure.INVALID_READ.error(f"invalid file pattern {pattern[:100]!r}: {why}")

@@ -47,17 +47,17 @@ def _short_text(bytes_max: int) -> Callable[[Value], str | None]:
 
 
 _FLAG = _Kind("true or false", lambda value: value if isinstance(value, bool) else None)
-_NUMBER = _Kind("a whole number", lambda value: value if type(value) is int else None)
+_NUMBER = _Kind("an integer", lambda value: value if type(value) is int else None)
 _TEXT = _Kind("a text", lambda value: value if isinstance(value, str) else None)
-_TEXTS = _Kind("a list of texts", lambda value: [value] if isinstance(value, str) else _texts(value))
+_TEXTS = _Kind("a list of strings", lambda value: [value] if isinstance(value, str) else _texts(value))
 _TYPES = _Kind("names with their types, such as {'day': 'DATE'}", _types)
-_COUNT = _Kind("a whole number from 0 on", lambda value: value if type(value) is int and value >= 0 else None)
+_COUNT = _Kind("a non-negative integer", lambda value: value if type(value) is int and value >= 0 else None)
 _ROWS = _Kind(
     "a number of rows, or -1 for all",
     lambda value: value if type(value) is int and (value > 0 or value == -1) else None,
 )
 _CHARACTER = _Kind("one ASCII character, or '' for none", _short_text(1))
-_DELIMITER = _Kind("up to four bytes, such as ';'", _short_text(4))
+_DELIMITER = _Kind("at most four bytes, such as ';'", _short_text(4))
 _ENCODING = _Kind("an encoding such as 'utf-8', 'utf-16' or 'windows-1252'", lambda value: codec_named(str(value)))
 _COMPRESSION = _Kind(
     "'auto', 'none', 'gzip' or 'zstd'",
@@ -94,10 +94,10 @@ def checked_options(form: Format, options: Mapping[str, Value], position: int) -
         if name == "format":
             continue
         if name not in known:
-            hint = f"the options of {form} are {', '.join(sorted([*known, 'format']))}"
-            raise Failure.INVALID_READ.error(f"read() has no option {name[:64]!r}", hint=hint, position=position)
+            hint = f"valid options for {form}: {', '.join(sorted([*known, 'format']))}"
+            raise Failure.INVALID_READ.error(f"unknown read() option {name[:64]!r}", hint=hint, position=position)
         checked[name] = known[name].convert(value)
         if checked[name] is None:
-            hint = f"give it {known[name].allowed}"
-            raise Failure.INVALID_READ.error(f"the option {name} cannot have this value", hint=hint, position=position)
+            hint = f"specify {known[name].allowed}"
+            raise Failure.INVALID_READ.error(f"invalid value for option {name}", hint=hint, position=position)
     return checked

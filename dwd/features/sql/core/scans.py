@@ -104,7 +104,7 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
             return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named), distinct=bool(distinct))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         pass
-    raise Failure.INTERNAL.error("the worker asked for a scan that makes no sense")
+    raise Failure.INTERNAL.error("the worker requested an invalid scan")
 
 
 def _range(written: list[str]) -> Range:

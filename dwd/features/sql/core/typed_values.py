@@ -64,11 +64,11 @@ TYPES = tuple(_TYPES)
 def typed_value(name: str, kind: str, text: str) -> Value:
     """Raises InvalidArgument sql.invalid_parameter. The error names the parameter, and never shows its value."""
     if kind not in _TYPES:
-        message = f"the parameter {name[:64]!r} has a type that does not exist"
-        raise Failure.INVALID_PARAMETER.error(message, hint=f"the types are {', '.join(TYPES)}")
+        message = f"parameter {name[:64]!r} has an unknown type"
+        raise Failure.INVALID_PARAMETER.error(message, hint=f"valid types: {', '.join(TYPES)}")
     read, example = _TYPES[kind]
     try:
         return read(text)
     except (ValueError, KeyError, ArithmeticError, InvalidArgument):
-        message = f"the value of the parameter {name[:64]!r} is no {kind}"
-        raise Failure.INVALID_PARAMETER.error(message, hint=f"write it like {example}") from None
+        message = f"the value of parameter {name[:64]!r} is not a valid {kind}"
+        raise Failure.INVALID_PARAMETER.error(message, hint=f"use a value like {example}") from None

@@ -24,12 +24,12 @@ _BRACKETS_MAX = 100
 def parse_options(form: Format, typed: Mapping[str, str]) -> tuple[tuple[str, Option], ...]:
     """Returns each text as the kind of value that its option takes. Raises sql.invalid_read."""
     if sum(len(name) + len(text) for name, text in typed.items()) > CHARACTERS_MAX:
-        raise Failure.INVALID_READ.error(f"the options of a view have at most {CHARACTERS_MAX:,} characters")
+        raise Failure.INVALID_READ.error(f"the options of a view can be at most {CHARACTERS_MAX:,} characters long")
     texts = {name.lower(): text for name, text in typed.items()}
     if len(texts) < len(typed):
-        raise Failure.INVALID_READ.error("an option is given twice")
+        raise Failure.INVALID_READ.error("an option is specified twice")
     if "format" in texts:
-        raise Failure.INVALID_READ.error("a view's format is not one of its options", hint="pass --format")
+        raise Failure.INVALID_READ.error("a view's format cannot be set as an option", hint="pass --format")
     return tuple((name, _value(form, name, texts[name])) for name in sorted(texts))
 
 
@@ -49,8 +49,8 @@ def _value(form: Format, name: str, text: str) -> Option:
             checked_options(form, {name: value}, 0)
             return value
     if len(text) > 1 and text[0] in "[{":
-        hint = "write a list as ['a', 'b'], and types as {'day': 'DATE'}; put a text in single quotes"
-        raise Failure.INVALID_READ.error(f"the option {name[:64]!r} cannot have this value", hint=hint)
+        hint = "write a list as ['a', 'b'] and types as {'day': 'DATE'}; put strings in single quotes"
+        raise Failure.INVALID_READ.error(f"invalid value for option {name[:64]!r}", hint=hint)
     checked_options(form, {name: text}, 0)
     return text
 

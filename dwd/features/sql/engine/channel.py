@@ -123,4 +123,4 @@ def text(payload: bytes) -> str:
 
 
 def broke_protocol() -> DwError:
-    return Failure.WORKER_LOST.error("the process of the query broke the protocol, and was ended")
+    return Failure.WORKER_LOST.error("the query process violated the protocol and was terminated")

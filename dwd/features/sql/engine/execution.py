@@ -112,7 +112,9 @@ class Execution:
         self.engaged = True
         self.ready = message(Ready, (await self._next(Kind.READY)).payload)
         if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
-            raise Failure.NO_SANDBOX.error("this node runs no queries, because it cannot keep them from its own files")
+            raise Failure.NO_SANDBOX.error(
+                "this node cannot run queries because it cannot isolate them from its own files"
+            )
         self._idle_bytes = anonymous_bytes(self.ready.process)
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
         judge(message(Findings, (await self._next(Kind.FINDINGS)).payload).findings)
@@ -147,15 +149,15 @@ class Execution:
 
     def _lost(self) -> DwError:
         if not self._over:
-            _log.warning("the process of a query ended before its answer did")
-        return Failure.WORKER_LOST.error("the process of the query ended unexpectedly")
+            _log.warning("query process exited before completing its result")
+        return Failure.WORKER_LOST.error("the query process exited unexpectedly")
 
     async def _watch(self) -> None:
         limits, told = self.limits, self._began
         while not self._over:
             now = self._clock.monotonic()
             if now - self._began >= limits.seconds:
-                raise Failure.TIMEOUT.error(f"the query took longer than {limits.seconds:g} s")
+                raise Failure.TIMEOUT.error(f"the query timed out after {limits.seconds:g} s")
             if self.ready and anonymous_bytes(self.ready.process) - self._idle_bytes > limits.memory_bytes:
                 raise out_of_memory(limits.memory_bytes)
             if now - told >= PROGRESS_SECONDS and self._parts.empty():
@@ -169,7 +171,7 @@ class Execution:
 def not_started() -> DwError:
     return Failure.WORKER_LOST.error(
         "this node cannot start a process for the query",
-        hint="try another node; this node's log says why, and a node that was upgraded needs a restart",
+        hint="try another node; see this node's log for the cause, and restart the node if it was upgraded",
     )
 
 
@@ -180,5 +182,5 @@ def _error(failed: Failed) -> DwError:
     fields = {name: failed.fields[name] for name in _FIELDS if name in failed.fields}
     error = kind(failed.code, failed.message, hint=failed.hint, **fields)
     if failed.origin:
-        _log.error("a query met a bug", origin=failed.origin)
+        _log.error("query failed with an internal error", origin=failed.origin)
     return error

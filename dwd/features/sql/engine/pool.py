@@ -117,7 +117,7 @@ class WorkerPool:
         now = self._clock.monotonic()
         hangs = any(spare.line.silent and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
         if hangs:
-            _log.warning("the process that starts those of queries hangs, and is replaced")
+            _log.warning("replacing the unresponsive process that forks query processes")
         if self._template is not None and (hangs or not self._template.alive):
             self._retire()
         try:
@@ -126,7 +126,7 @@ class WorkerPool:
                 template.discard(self._spares.popleft())
             worker = self._spares.popleft() if self._spares else template.fork(now)
         except OSError as error:
-            _log.error("no process for a query can be started", reason=error.strerror)
+            _log.error("cannot start a query process", reason=error.strerror)
             raise not_started() from None
         if not self._spares:
             with suppress(OSError):  # the next query forks for itself, and reports it

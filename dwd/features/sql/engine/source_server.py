@@ -68,7 +68,7 @@ class SourceServer:
         if len(self._scans) >= OPEN_SCANS_MAX:
             raise Failure.TOO_COMPLEX.error(
                 f"the query reads system tables in more than {OPEN_SCANS_MAX} places at once",
-                hint="read each table once, in WITH name AS MATERIALIZED (...)",
+                hint="read each table once, using WITH name AS MATERIALIZED (...)",
             )
         number = next(self._numbers)
         self._scans[number] = self._sources.tables.scan(request)

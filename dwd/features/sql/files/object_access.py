@@ -90,8 +90,10 @@ class ObjectAccess:
         except InvalidArgument as error:
             if error.code != "objects.customer_key_needed":
                 raise
-            message = f"{bucket}/{key} is encrypted with a key of its owner (SSE-C), and a query cannot bring one"
-            raise Failure.NOT_SUPPORTED.error(message, hint="copy it with the key, or leave it out") from None
+            message = f"{bucket}/{key} is encrypted with a customer-provided key (SSE-C), which queries do not support"
+            raise Failure.NOT_SUPPORTED.error(
+                message, hint="use the key to copy it to an object without SSE-C, or exclude it"
+            ) from None
 
     async def _pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
         wanted = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")

@@ -39,8 +39,8 @@ JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
 """What a key costs beside the work of its pattern, in the steps of `Pattern`."""
-_FOLDER_HINT = "for the files of a folder, write read('bucket/folder/**')"
-_HIDDEN_HINT = "wildcards skip names that begin with _ or a dot; write that character, as in 'bucket/folder/_*'"
+_FOLDER_HINT = "to read the files in a folder, use read('bucket/folder/**')"
+_HIDDEN_HINT = "wildcards skip names that start with _ or a dot; include that character, as in 'bucket/folder/_*'"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -124,9 +124,7 @@ class QueryFiles:
         """The range ends where the file does. Raises sql.file_changed."""
         pinned = self._pinned.get(path)
         if pinned is None or offset < 0:
-            raise PermissionDenied(
-                "sql.file_not_found", "the query asked for bytes that none of its patterns has found"
-            )
+            raise PermissionDenied("sql.file_not_found", "the query requested data that none of its patterns matched")
         end = min(offset + length, pinned.file.size)
         if offset >= end:
             return b""
@@ -175,8 +173,11 @@ class QueryFiles:
         except (InvalidArgument, NotFound, PermissionDenied):
             self._listed = listed
             return
-        message = f"the brackets in {pattern[:100]!r} are a wildcard, but {path} has them in its key"
-        hint = f"write {literal!r} for that key; for the wildcard, repeat a character in it, as in [11]"
+        message = (
+            f"the brackets in {pattern[:100]!r} are ambiguous: they form a wildcard, but the key of {path} "
+            "contains them"
+        )
+        hint = f"use {literal!r} for that key; for the wildcard, repeat a character in it, as in [11]"
         raise Failure.INVALID_READ.error(message, hint=hint)
 
     async def _list(self, glob: Glob) -> _Matches:
@@ -190,7 +191,7 @@ class QueryFiles:
     def _count_listed(self, keys: int) -> None:
         self._listed += keys
         if self._listed > LISTED_MAX:
-            raise Failure.TOO_MANY_FILES.error(f"the patterns go through more than {LISTED_MAX:,} keys")
+            raise Failure.TOO_MANY_FILES.error(f"the patterns require listing more than {LISTED_MAX:,} keys")
 
     def _pinning(self, found: Iterable[ObjectInfo], logs: TableLogs) -> Work[list[File]]:
         files = []
@@ -236,8 +237,8 @@ def _file_of(info: ObjectInfo) -> File:
 
 
 def _changed(file: File, how: str) -> DwError:
-    return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query read it")
+    return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query was reading it")
 
 
 def _too_many() -> DwError:
-    return Failure.TOO_MANY_FILES.error(f"a query reads at most {FILES_MAX:,} files")
+    return Failure.TOO_MANY_FILES.error(f"a query can read at most {FILES_MAX:,} files")

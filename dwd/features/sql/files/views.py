@@ -52,15 +52,15 @@ COLUMNS_BYTES_MAX = 32 * KIB
 VIEW_NAME = declare(
     TextField(
         name="sql.view",
-        about="The name of a view of files.",
-        rules=(length(1, 63), form("a-z, 0-9 and '_', beginning with a letter", r"[a-z][a-z0-9_]*")),
+        about="Name of a view of files.",
+        rules=(length(1, 63), form("a-z, 0-9 and '_', starting with a letter", r"[a-z][a-z0-9_]*")),
         refusal=Refusal(code="sql.invalid_name"),
     )
 )
 VIEW_COMMENT = declare(
     TextField(
         name="sql.view-comment",
-        about="What a view of files is about.",
+        about="Description of a view of files.",
         rules=(length(0, 200), form("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
         refusal=Refusal(code="sql.invalid_comment"),
     )
@@ -90,12 +90,12 @@ def new_view(
     VIEW_NAME.check(name)
     VIEW_COMMENT.check(comment)
     if name in taken or name.startswith("pg_"):
-        raise Failure.INVALID_NAME.error(f"{name} is kept for a system table", hint="choose another name")
+        raise Failure.INVALID_NAME.error(f"{name} is reserved for a system table", hint="choose another name")
     parse_glob(pattern)
     found = format_named(said_format) if said_format else format_of(pattern)
     if found is None:
-        message = f"there is no format {said_format[:20]!r}" if said_format else "the pattern does not tell the format"
-        raise Failure.INVALID_READ.error(message, hint="say --format parquet, csv or json")
+        message = f"unknown format {said_format[:20]!r}" if said_format else "cannot infer the format from the pattern"
+        raise Failure.INVALID_READ.error(message, hint="pass --format parquet, csv or json")
     return View(
         name=name, pattern=pattern, format=found.value, options=parse_options(found, options or {}), comment=comment
     )
@@ -126,30 +126,32 @@ class Views:
     async def find(self, name: str) -> KeptView:
         """Raises NotFound."""
         if (kept := await self._records.find(name)) is None:
-            hint = "`dwctl sql table list` shows them"
-            raise NotFound("sql.no_such_view", f"there is no view {name[:64]!r}", hint=hint)
+            hint = "run `dwctl sql table list`"
+            raise NotFound("sql.no_such_view", f"view {name[:64]!r} not found", hint=hint)
         return _loaded(kept.value)
 
     async def create(self, view: View, *, replacing: bool, by: str) -> KeptView:
         """Raises AlreadyExists, and InvalidArgument where there is no room."""
         if view.options and self._meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
-            hint = "finalise the upgrade to 1.2, or pass the options to read()"
-            raise Conflict("meta.version_needed", "some node may run a daemon whose views have no options", hint=hint)
+            hint = "finalize the upgrade to 1.2, or pass the options to read()"
+            raise Conflict(
+                "meta.version_needed", "some nodes may run a release that does not support view options", hint=hint
+            )
         if len(to_json(view)) > COLUMNS_BYTES_MAX:
             view = replace(view, columns=())
         row = self._meta.view.bucket(_glob(view.pattern).bucket)
         made = KeptView(view=view, created_by=by, created_unix_ms=self._clock.unix_ms(), owner=row.owner if row else "")
         kept = [made, *(one for one in await self.all() if one.view.name != view.name)]
         if len(kept) > VIEWS_MAX or sum(len(to_json(one)) for one in kept) > VIEWS_BYTES_MAX:
-            message = f"a cluster keeps at most {VIEWS_MAX} views, of {VIEWS_BYTES_MAX // KIB} KiB in all"
-            raise InvalidArgument("sql.too_many_views", message, hint="`dwctl sql table drop` makes room")
+            message = f"a cluster can have at most {VIEWS_MAX} views, totaling {VIEWS_BYTES_MAX // KIB} KiB"
+            raise InvalidArgument("sql.too_many_views", message, hint="remove a view with `dwctl sql table drop`")
         try:
             await self._records.put(view.name, _stored(made), expected=None if replacing else ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
                 raise
-            hint = "--replace puts this one in its place"
-            raise AlreadyExists("sql.view_exists", f"there is a view {view.name} already", hint=hint) from None
+            hint = "pass --replace to replace it"
+            raise AlreadyExists("sql.view_exists", f"view {view.name} already exists", hint=hint) from None
         await self._tell("created", view, by)
         return made
 
@@ -223,5 +225,5 @@ class Views:
 
     async def _tell(self, what: str, view: View, by: str) -> None:
         about = (subjects.view(view.name), subjects.bucket(_glob(view.pattern).bucket))
-        event = RecordEvent(kind=f"sql.view.{what}", text=f"The view {view.name} was {what}", about=about, by=by)
+        event = RecordEvent(kind=f"sql.view.{what}", text=f"View {view.name} was {what}", about=about, by=by)
         await record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)

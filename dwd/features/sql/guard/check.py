@@ -47,7 +47,7 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     # DuckDB's tree holds some parts of a text twice, such as the operand of CASE.
     distinct = {call.get("query_location", 0): call for call in names.reads}
     if len(distinct) + len(names.urls) > READS_MAX:
-        hint = "one call takes a list of patterns"
+        hint = "pass a list of patterns to one call"
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)
     calls = {at(offset): call for offset, call in distinct.items()}
     reads = {
@@ -85,7 +85,7 @@ def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
     misled = False
     for token in found:
         if misled and _SPACE.search(token.text):
-            message = "this string or name holds a space of Unicode, which the engine would change here"
+            message = "this string or name contains a Unicode space that the engine would alter"
             raise Failure.NOT_SUPPORTED.error(message, hint="send the string as a parameter", position=token.start + 1)
         misled = misled or _misleads(token)
     for before, after in pairwise(found):
@@ -103,7 +103,7 @@ def numbering(found: Sequence[Token]) -> Iterator[Edit]:
         style = "?" if token.text == "?" else "$1" if _is_number(token.text[1:]) else "$name"
         first = first or style
         if style != first:
-            message = f"the text mixes parameters like {first} and like {style}"
+            message = f"the query mixes the parameter styles {first} and {style}"
             raise Failure.MIXED_PARAMETERS.error(message, position=token.start + 1)
         if style == "?":
             count += 1
@@ -117,7 +117,7 @@ def ordered(written: Iterable[str]) -> tuple[str, ...]:
         names.setdefault(fold(name), name)
     if len(names) > PARAMETERS_MAX:
         hint = "send a list as one parameter: WHERE key IN $keys"
-        raise Failure.TOO_LONG.error(f"the text has more than {PARAMETERS_MAX} parameters", hint=hint)
+        raise Failure.TOO_LONG.error(f"the query has more than {PARAMETERS_MAX} parameters", hint=hint)
     return tuple(sorted(names, key=int) if all(map(_is_number, names)) else names.values())
 
 
@@ -128,11 +128,11 @@ def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
     for given, value in statement.parameters.items():
         name = spelling.get(fold(given))
         if name is None or name in values:
-            raise Failure.SURPLUS_PARAMETER.error(f"the text has no parameter for the value named {given[:80]!r}")
+            raise Failure.SURPLUS_PARAMETER.error(f"the query has no parameter named {given[:80]!r}")
         values[name] = value
     missing = [name for name in names if name not in values]
     if missing and statement.mode is not Mode.DESCRIBE:
-        raise Failure.MISSING_PARAMETER.error(f"the parameter ${missing[0]:.80} has no value")
+        raise Failure.MISSING_PARAMETER.error(f"parameter ${missing[0]:.80} has no value")
     return {name: values.get(name) for name in names}
 
 
@@ -162,8 +162,8 @@ def _confirmed(checked: Checked, vocabulary: Vocabulary) -> Checked:
     catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *stand_ins))
     names = Names(parse(checked.text, checked.position), catalogue, vocabulary, checked.position)
     if names.reads or names.urls or names.qualified or not all(read.name in names.sources for read in checked.reads):
-        hint = "give the tables and WITH queries plain names"
-        raise Failure.NOT_SUPPORTED.error("the query names its tables in a way that is not supported", hint=hint)
+        hint = "use plain names for tables and WITH queries"
+        raise Failure.NOT_SUPPORTED.error("the query refers to its tables in an unsupported way", hint=hint)
     needed = {fold(use["identifier"]) for use in names.parameters}
     return replace(checked, values={name: value for name, value in checked.values.items() if fold(name) in needed})
 

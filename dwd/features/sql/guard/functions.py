@@ -17,12 +17,12 @@ TABLE_FUNCTIONS = frozenset(
 _REASONS = {
     "it runs or parses text as SQL": "json_deserialize_sql json_execute_serialized_sql json_serialize_plan "
     "json_serialize_sql query query_table",
-    "it tells of the process that runs the query": "current_connection_id current_query current_query_id "
+    "it exposes information about the query process": "current_connection_id current_query current_query_id "
     "current_setting current_transaction_id get_block_size getenv getvariable index_key parse_duckdb_log_message "
     "pg_get_constraintdef pg_get_viewdef stats txid_current vector_type",
-    "it changes something": "currval nextval setseed setval write_log",
-    "it only waits": "pg_sleep sleep_ms",
-    "it takes bytes for the engine's own state": "combine combine_aggr finalize to_aggregate_state",
+    "it has side effects": "currval nextval setseed setval write_log",
+    "it only sleeps": "pg_sleep sleep_ms",
+    "it accepts raw bytes as internal engine state": "combine combine_aggr finalize to_aggregate_state",
 }
 REFUSED = {name: reason for reason, names in _REASONS.items() for name in names.split()}
 _INTERNAL = "__internal"
@@ -37,5 +37,5 @@ def refusal_of_scalar(name: str) -> str:
 def instead_of_table_function(name: str) -> str:
     """Returns the hint for a table function that is not on the list."""
     if any(word in name for word in _FILE_WORDS):
-        return "read('bucket/prefix/*.parquet') reads Parquet, CSV and JSON from buckets"
-    return f"the table functions are read, {', '.join(sorted(TABLE_FUNCTIONS))}"
+        return "use read('bucket/prefix/*.parquet') to read Parquet, CSV and JSON from buckets"
+    return f"allowed table functions: read, {', '.join(sorted(TABLE_FUNCTIONS))}"

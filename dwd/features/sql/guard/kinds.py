@@ -27,12 +27,12 @@ _WRITES = frozenset(
     truncate update upsert vacuum
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
-_FILES = "read('bucket/prefix/*.parquet') reads objects, and dwctl sql writes results as CSV, JSON or Arrow"
-_VIEWS = "`dwctl sql table` makes and drops views of files, and WITH names a query"
-_EXTENSIONS = "Parquet, CSV, JSON and time zones are built in, and nothing else can be loaded"
-_SETTINGS = "the limits of queries are the cluster's settings sql.*"
-_PARAMETERS = "send the query itself, with its parameters"
-_TRANSACTIONS = "each query stands alone"
+_FILES = "use read('bucket/prefix/*.parquet') to read objects, and dwctl sql to save results as CSV, JSON or Arrow"
+_VIEWS = "use `dwctl sql table` to create and drop views of files, or WITH to name a query"
+_EXTENSIONS = "Parquet, CSV, JSON and time zones are built in; no other extensions can be loaded"
+_SETTINGS = "query limits are controlled by the cluster settings sql.*"
+_PARAMETERS = "send the query directly, with its parameters"
+_TRANSACTIONS = "each query runs independently"
 _UNSUPPORTED = {
     **dict.fromkeys(("attach", "connect", "copy", "detach", "disconnect", "export", "use"), _FILES),
     **dict.fromkeys(("install", "load"), _EXTENSIONS),
@@ -93,11 +93,11 @@ def _check_characters(text: str) -> None:
     try:
         size = len(text.encode())
     except UnicodeEncodeError as error:
-        raise Failure.INVALID_TEXT.error("the text is not valid Unicode", position=error.start + 1) from None
+        raise Failure.INVALID_TEXT.error("the query is not valid Unicode", position=error.start + 1) from None
     if size > TEXT_BYTES_MAX:
-        raise Failure.TOO_LONG.error(f"the text has {size:,} bytes, and {TEXT_BYTES_MAX:,} are allowed")
+        raise Failure.TOO_LONG.error(f"the query is {size:,} bytes long; the limit is {TEXT_BYTES_MAX:,}")
     if "\0" in text:
-        raise Failure.INVALID_TEXT.error("the text holds a zero byte", position=text.index("\0") + 1)
+        raise Failure.INVALID_TEXT.error("the query contains a NUL byte", position=text.index("\0") + 1)
 
 
 def _one_statement(text: str) -> list[Token]:
@@ -107,18 +107,18 @@ def _one_statement(text: str) -> list[Token]:
         word, at = token.word, token.start + 1
         if not token.closed:
             what = {Kind.STRING: "string", Kind.QUOTED: "quoted name", Kind.COMMENT: "comment"}[token.kind]
-            raise Failure.SYNTAX.error(f"this {what} never ends", hint="close it", position=at)
+            raise Failure.SYNTAX.error(f"unterminated {what}", hint="add the closing delimiter", position=at)
         if word == ";":
             ended = bool(found)
         elif token.kind is not Kind.COMMENT:
             if ended:
-                raise Failure.SEVERAL_STATEMENTS.error("a second statement follows the first", position=at)
+                raise Failure.SEVERAL_STATEMENTS.error("multiple statements are not allowed", position=at)
             depth += (word in ("(", "[", "{")) - (word in (")", "]", "}"))
             if depth > NESTING_MAX:
-                raise Failure.TOO_COMPLEX.error(f"brackets are nested more than {NESTING_MAX} deep", position=at)
+                raise Failure.TOO_COMPLEX.error(f"brackets are nested more than {NESTING_MAX} levels deep", position=at)
             found.append(token)
     if not found:
-        raise Failure.EMPTY.error("the text holds no statement")
+        raise Failure.EMPTY.error("the query is empty")
     return found
 
 
@@ -136,7 +136,9 @@ def _refusal(first: Token) -> DwError:
     word, at = first.word, first.start + 1
     if word in _WRITES:
         hint = _VIEWS if word in {"create", "drop"} else ""
-        return Failure.READ_ONLY.error(f"{word.upper()} is refused, because it writes", hint=hint, position=at)
+        return Failure.READ_ONLY.error(
+            f"{word.upper()} is not allowed because SQL is read-only", hint=hint, position=at
+        )
     if word in _UNSUPPORTED:
         return Failure.NOT_SUPPORTED.error(f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=at)
     if word == "pragma":
@@ -144,10 +146,10 @@ def _refusal(first: Token) -> DwError:
         return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=at)
     if word == "show":
         return Failure.NOT_SUPPORTED.error(
-            "this SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at
+            "this form of SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at
         )
-    hint = "a query begins with SELECT, WITH, FROM, VALUES, DESCRIBE or SUMMARIZE"
-    return Failure.SYNTAX.error("no query begins here", hint=hint, position=at)
+    hint = "start the query with SELECT, WITH, FROM, VALUES, DESCRIBE or SUMMARIZE"
+    return Failure.SYNTAX.error("expected the start of a query", hint=hint, position=at)
 
 
 def _refuse_writing_parts(text: str, found: Sequence[Token]) -> None:
@@ -168,4 +170,4 @@ def _refuse_writing_parts(text: str, found: Sequence[Token]) -> None:
             word = "for" if isinstance(part, exp.Lock) else part.key
             at = next((token for token in found if token.word == word), found[0]).start + 1
             what = "FOR UPDATE" if isinstance(part, exp.Lock) else word.upper()
-            raise Failure.READ_ONLY.error(f"{what} is refused, because it writes", position=at)
+            raise Failure.READ_ONLY.error(f"{what} is not allowed because SQL is read-only", position=at)

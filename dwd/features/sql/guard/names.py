@@ -54,7 +54,9 @@ class Names:
         for entry in node.get("cte_map", {}).get("map", ()):
             self._with_queries += 1
             if self._with_queries > WITH_QUERIES_MAX:
-                raise Failure.TOO_COMPLEX.error(f"WITH names more than {WITH_QUERIES_MAX} queries", hint="name fewer")
+                raise Failure.TOO_COMPLEX.error(
+                    f"WITH defines more than {WITH_QUERIES_MAX} queries", hint="use fewer WITH queries"
+                )
             yield "", entry, visible
             visible |= {(fold(entry.get("key", "")),)}
         kind = node.get("type")
@@ -72,7 +74,7 @@ class Names:
         if not isinstance(kind, str):
             return
         if kind.endswith("_NODE") and kind not in _QUERY_NODES:
-            raise Failure.READ_ONLY.error(f"{kind.partition('_')[0]} is refused, because it writes")
+            raise Failure.READ_ONLY.error(f"{kind.partition('_')[0]} is not allowed because SQL is read-only")
         if (field == "from_table" and kind not in _SOURCES) or (kind == "SHOW_REF" and "query" not in node):
             message = "this kind of table is not supported"
             raise Failure.NOT_SUPPORTED.error(message, hint="use SHOW TABLES alone, or DESCRIBE with a table")
@@ -108,23 +110,25 @@ class Names:
         written = ".".join(node.get("qualified_name", {}).get("path", ()))[:200]
         close = difflib.get_close_matches(name, [*self._known, *(path[-1] for path in visible)], n=1)
         if "/" in name or name.endswith((".parquet", ".csv", ".json", ".gz")):
-            hint = "'s3://bucket/key.csv' and read('bucket/prefix/*.parquet') read files from buckets"
+            hint = "use 's3://bucket/key.csv' or read('bucket/prefix/*.parquet') to read files from buckets"
         else:
             hint = f"did you mean {close[0]}?" if close else ""
-        return Failure.NO_SUCH_TABLE.error(f"there is no table {written!r}", hint=hint, position=self._position(node))
+        return Failure.NO_SUCH_TABLE.error(
+            f"table {written!r} does not exist", hint=hint, position=self._position(node)
+        )
 
     def _table_function(self, node: Node) -> None:
         path = _path(node.get("function", {}))
         if path == ("read",):
             self.reads.append(node)
         elif path[-1] not in TABLE_FUNCTIONS | self._vocabulary.table_functions:
-            message, hint = f"the table function {path[-1]:.80} is not allowed", instead_of_table_function(path[-1])
+            message, hint = f"table function {path[-1]:.80} is not allowed", instead_of_table_function(path[-1])
             raise Failure.FORBIDDEN_FUNCTION.error(message, hint=hint, position=self._position(node))
 
     def _function(self, node: Node) -> None:
         name = fold(node["function_name"])
         if (reason := refusal_of_scalar(name)) and not (name in self._vocabulary.functions and _path(node) == (name,)):
-            message = f"the function {name:.80} is refused, because {reason}"
+            message = f"function {name:.80} is not allowed because {reason}"
             raise Failure.FORBIDDEN_FUNCTION.error(message, position=self._position(node))
 
     def _position(self, node: Node) -> int:

@@ -33,14 +33,14 @@ def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -
     """Returns what a TABLE_FUNCTION node asks for. Raises a DwError unless all its arguments are constant."""
     if call.get("with_ordinality") == "WITH_ORDINALITY":
         hint = "number the rows with row_number() OVER ()"
-        raise Failure.NOT_SUPPORTED.error("read() does not take WITH ORDINALITY", hint=hint, position=position)
+        raise Failure.NOT_SUPPORTED.error("read() does not support WITH ORDINALITY", hint=hint, position=position)
     plain: list[Value] = []
     options: dict[str, Value] = {}
     for argument in call["function"].get("arguments", ()):
         option, expression = _named(argument)
         value = _constant(expression, values, position)
         if option in options:
-            raise Failure.INVALID_READ.error(f"read() has the option {option:.80} twice", position=position)
+            raise Failure.INVALID_READ.error(f"read() option {option:.80} is specified twice", position=position)
         if option:
             options[option] = value
         else:
@@ -49,7 +49,7 @@ def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -
     listed = given if isinstance(given, tuple) else (given,)
     patterns = tuple(pattern for pattern in listed if isinstance(pattern, str) and pattern)
     if not 0 < len(patterns) == len(listed) <= PATTERNS_MAX:
-        message = f"read() takes one pattern, or a list of at most {PATTERNS_MAX}, and then named options"
+        message = f"read() takes one pattern or a list of at most {PATTERNS_MAX}, followed by named options"
         raise Failure.INVALID_READ.error(message, position=position)
     return Read(name=name, patterns=patterns, options=options, position=position)
 
@@ -67,7 +67,7 @@ def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
             if not depth:
                 alias = " " if call.get("alias") else " AS read "
                 return Edit(start, found[index + 1].end, f" {identifier(read.name)}{alias}")
-    raise Failure.INVALID_READ.error("read() cannot stand here", position=read.position)
+    raise Failure.INVALID_READ.error("read() is not allowed here", position=read.position)
 
 
 def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]) -> list[tuple[Read, Edit]]:
@@ -138,6 +138,6 @@ def _literal(node: Node, position: int) -> Value:
         case "INTEGER":
             return int(Decimal(text))
         case _:
-            hint = "build the value in your program, and send it as a parameter: read($pattern)"
-            message = "read() takes only strings, whole numbers, booleans, parameters, and lists or structs of them"
+            hint = "build the value in your program and send it as a parameter: read($pattern)"
+            message = "read() accepts only strings, integers, booleans, parameters, and lists or structs of them"
             raise Failure.INVALID_READ.error(message, hint=hint, position=position)

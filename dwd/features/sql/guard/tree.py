@@ -39,7 +39,7 @@ def parse(text: str, position: Callable[[int], int]) -> Node:
     if answer.get("error"):
         raise _refusal(answer, position)
     if len(answer.get("statements", ())) != 1:
-        raise Failure.SEVERAL_STATEMENTS.error("the text does not hold exactly one statement")
+        raise Failure.SEVERAL_STATEMENTS.error("the query must contain exactly one statement")
     tree: Node = answer["statements"][0]["node"]
     return tree
 
@@ -85,12 +85,12 @@ def _refusal(answer: Node, position: Callable[[int], int]) -> DwError:
     message = str(answer.get("error_message", "")).partition("\n")[0][:MESSAGE_CHARACTERS_MAX]
     if message.startswith("Only SELECT"):
         # DuckDB runs a PIVOT without values as two statements, and the first makes a type.
-        hint = "only queries run here; a PIVOT must name its values: PIVOT t ON c IN ('a', 'b') USING sum(n)"
-        return Failure.NOT_SUPPORTED.error("the statement would have to write", hint=hint)
+        hint = "only queries are supported; a PIVOT must list its values: PIVOT t ON c IN ('a', 'b') USING sum(n)"
+        return Failure.NOT_SUPPORTED.error("the statement requires write access", hint=hint)
     if message.startswith("Max expression depth"):
         return Failure.TOO_COMPLEX.error("the query is nested too deeply")
     if message.startswith("Mixing named"):
-        return Failure.MIXED_PARAMETERS.error("the text mixes styles of parameters")
+        return Failure.MIXED_PARAMETERS.error("the query mixes parameter styles")
     return Failure.SYNTAX.error(message, position=position(int(answer["position"])) if "position" in answer else 0)
 
 

@@ -79,7 +79,7 @@ class Link(asyncio.Protocol):
         nothing is awaited between the look at the inbox and the switch.
         """
         if len(self.inbox):
-            raise violation("bytes came in the clear after the request for TLS")
+            raise violation("received unencrypted data after the TLS request")
         self._transport.write(backend.ACCEPT_TLS)
         secured = await asyncio.get_running_loop().start_tls(
             self._transport,

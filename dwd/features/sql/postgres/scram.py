@@ -47,7 +47,7 @@ class Exchange:
         try:
             self.challenge: str = self._server((b"", b"")).get_server_first()
         except (ScramException, ValueError):
-            raise violation("the first message of SCRAM is not valid, or its channel binding does not fit") from None
+            raise violation("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:
         """Returns the server's last message, or None unless the client's proof fits the keys."""

@@ -60,7 +60,9 @@ class PostgresServer:
             return await self._listener.start()
         except OSError as error:
             message = f"cannot listen on {self._options.host}:{self._options.port}: {error.strerror}"
-            raise Unavailable("sql.cannot_listen", message, hint="choose another [postgres] listen") from error
+            raise Unavailable(
+                "sql.cannot_listen", message, hint="choose another address for [postgres] listen"
+            ) from error
 
     async def stop(self, drain_seconds: float = 0.0) -> None:
         """Statements that run get so long to finish. Every session ends with 57P01, the idle ones at once."""
@@ -121,12 +123,15 @@ class PostgresServer:
     def _require_room(self, who: str) -> None:
         if self._draining:
             raise stopping()
-        most, hint = int(self._options.connections_max * SESSIONS_SHARE), "close some, or connect to another node"
+        most, hint = (
+            int(self._options.connections_max * SESSIONS_SHARE),
+            "close some sessions, or connect to another node",
+        )
         if len(self._conversations) >= most:
-            raise Failure.BUSY.error(f"this node has {most} sessions already", hint=hint)
+            raise Failure.BUSY.error(f"this node already has {most} sessions", hint=hint)
         own = sum(conversation.who == who for conversation in self._conversations.values())
         if own >= most * CALLER_SHARE:
-            raise Failure.BUSY.error(f"{who} has {own} sessions on this node already", hint=hint)
+            raise Failure.BUSY.error(f"{who} already has {own} sessions on this node", hint=hint)
 
     def _failed(self, name: str, error: BaseException) -> None:
-        _log.error("a connection of the PostgreSQL door failed", task=name, exc_info=error)
+        _log.error("PostgreSQL connection failed", task=name, exc_info=error)

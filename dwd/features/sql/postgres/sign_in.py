@@ -44,14 +44,14 @@ class Authenticator:
     async def greet(self, link: Link) -> Startup | CancelRequest:
         """Answers the requests for encryption. A client may ask once for each kind, and not inside TLS."""
         if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
-            raise frontend.violation(f"a client that begins with TLS must name the protocol {ALPN}")
+            raise frontend.violation(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
         asked: set[EncryptionRequest] = set()
         while True:
             opening: frontend.Opening = await link.take(link.inbox.opening)
             if not isinstance(opening, EncryptionRequest):
                 return opening
             if opening in asked or link.tls is not None:
-                raise frontend.violation("the client asks for encryption again")
+                raise frontend.violation("the client requested encryption twice")
             asked.add(opening)
             if opening.tls and self._options.tls is not None:
                 await link.start_tls(self._options.tls.context)
@@ -61,7 +61,7 @@ class Authenticator:
     async def sign_in(self, link: Link, startup: Startup) -> SignedInClient:
         """The form of the user's name decides which proof is asked for, so the question tells a stranger nothing."""
         if link.tls is None and not self._options.tls_proxy and not is_loopback(link.address):
-            raise Failure.TLS_NEEDED.error("other machines must connect with TLS")
+            raise Failure.TLS_NEEDED.error("remote clients must connect with TLS")
         unknown = [name for name in startup.parameters if name.startswith("_pq_.")]
         if startup.minor_version or unknown:
             await link.send(backend.negotiate(unknown))
@@ -116,7 +116,7 @@ class Authenticator:
 
 def wrong_password() -> DwError:
     """Returns the one answer for a key or token that is unknown, and for a wrong secret."""
-    return Failure.WRONG_PASSWORD.error("the user or the password is wrong")
+    return Failure.WRONG_PASSWORD.error("incorrect user or password")
 
 
 async def _ask_token(link: Link) -> str:
@@ -127,5 +127,5 @@ async def _answer(link: Link, question: bytes) -> Frame:
     await link.send(question)
     frame = await link.take(partial(link.inbox.frame, OPENING_BYTES_MAX))
     if frame.kind != frontend.PASSWORD:
-        raise frontend.violation("the client must sign in first")
+        raise frontend.violation("the client must authenticate first")
     return frame

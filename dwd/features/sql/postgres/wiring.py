@@ -103,5 +103,5 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
 
 
 def _revoked(access_key: str) -> Unauthenticated:
-    message = f"the key {access_key} was revoked, or its user has changed"
-    return Unauthenticated("sql.revoked_key", message, hint="connect again, with a key that is in force")
+    message = f"access key {access_key} was revoked, or its user has changed"
+    return Unauthenticated("sql.revoked_key", message, hint="reconnect with a valid key")

@@ -18,20 +18,23 @@ PAGE_ROWS_MAX = 100_000
 
 
 class SqlQuery(RequestBody):
-    """One statement. Values belong into its parameters, and never into its text."""
+    """One statement. Pass values as parameters, never in the query text."""
 
     sql: Annotated[str, Field(examples=["select $n + 1"])]
     parameters: dict[str, Any] | list[Any] = Field(
         default_factory=list,
-        description='An object for $name, or an array for $1 and ?. A value is plain JSON, or like {"type": "date", '
-        f'"value": "2026-03-01"}}, or an array of such values. The types are {", ".join(TYPES)}.',
+        description=(
+            "An object for $name, or an array for $1 and ?. Each value is plain JSON, a typed value like "
+            f'{{"type": "date", "value": "2026-03-01"}}, or an array of such values. The types are '
+            f"{', '.join(TYPES)}."
+        ),
     )
     mode: Literal["run", "describe", "explain", "analyze"] = "run"
-    """With explain and analyze the summary has the plan, and there are no rows."""
+    """With explain and analyze, the summary contains the plan and no rows are returned."""
     timeout_seconds: Annotated[float, Field(gt=0)] | None = None
-    """It can only shorten the time that the cluster allows."""
+    """Query timeout. It can only lower the cluster's limit."""
     page_rows: Annotated[int, Field(ge=1, le=PAGE_ROWS_MAX)] = 1_000
-    """A page of JSON has at most so many rows. It has fewer where they are long."""
+    """Maximum number of rows in a JSON page. A page has fewer if the rows are long."""
 
     def statement(self, encoding: Encoding) -> Statement:
         """Raises InvalidArgument sql.invalid_parameter."""
@@ -51,30 +54,30 @@ class SqlResultColumn(Document):
 
     name: str
     type: str
-    """Such as BIGINT or DECIMAL(18,2)."""
+    """SQL type, such as BIGINT or DECIMAL(18,2)."""
 
 
 class SqlSummary(Document):
-    """The query has ended, and its result is complete."""
+    """Summary of a query that has finished with a complete result."""
 
     id: str
-    """Finds the query in the history and in the audit trail."""
+    """Identifies the query in the history and in the audit log."""
     rows: int
-    """It counts the rows of all pages."""
+    """Total number of rows in all pages."""
     scanned_bytes: int
     seconds: float
     plan: str
 
 
 class SqlPage(Document):
-    """A part of a result."""
+    """One page of a result."""
 
     columns: list[SqlResultColumn]
     summary: SqlSummary
     cursor: str | None
-    """Fetches the next page from the same node, with the same token. It is null on the last page."""
+    """Cursor for the next page; use it on the same node with the same token. Null on the last page."""
     rows: list[list[Any]]
-    """Integers and decimals have all their digits, which is more than a double holds."""
+    """Integers and decimals keep all their digits, which can exceed the precision of a double."""
 
 
 def columns_of(head: answers.Head) -> list[SqlResultColumn]:
@@ -88,7 +91,7 @@ def summary_of(summary: answers.Summary, query: str) -> SqlSummary:
 def _value(name: str, given: object) -> Value:
     match given:
         case float() if not math.isfinite(given):
-            raise Failure.INVALID_PARAMETER.error(f"the parameter {name[:64]!r} is beyond the range of a double")
+            raise Failure.INVALID_PARAMETER.error(f"parameter {name[:64]!r} is out of range for a double")
         case None | bool() | int() | float() | str():
             return given
         case list():
@@ -97,4 +100,4 @@ def _value(name: str, given: object) -> Value:
             return typed_value(name, kind, text)
         case _:
             hint = 'write a typed value like {"type": "date", "value": "2026-03-01"}, with the value as a string'
-            raise Failure.INVALID_PARAMETER.error(f"the parameter {name[:64]!r} is no value", hint=hint)
+            raise Failure.INVALID_PARAMETER.error(f"parameter {name[:64]!r} is not a valid value", hint=hint)

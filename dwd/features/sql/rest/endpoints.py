@@ -36,12 +36,14 @@ RUN = Operation(
     path=Template("/api/v1/sql"),
     tag="sql",
     summary="Run a query",
-    description="The query reads with the rights of the token. `Accept` chooses the form of the answer.\n\n"
-    f"* `{JSON}`: the first page of a result of up to {format_bytes(RESULT_BYTES_MAX)}.\n"
-    f'* `{NDJSON}`: a line `{{"columns": [...]}}`, an array for each row, and at last `{{"summary": SqlSummary}}` or '
-    '`{"error": Problem}`.\n'
-    f"* `{ARROW}`: an Arrow IPC stream. If the query fails after its first rows, the connection breaks.\n\n"
-    "A problem has `sqlstate` in its fields, and `position` where the text is at fault.",
+    description=(
+        f"The query runs with the permissions of the token. `Accept` selects the response format.\n\n* `{JSON}`: "
+        f"the first page of a result of up to {format_bytes(RESULT_BYTES_MAX)}.\n* `{NDJSON}`: a line "
+        f'`{{"columns": [...]}}`, an array for each row, and finally `{{"summary": SqlSummary}}` or '
+        f'`{{"error": Problem}}`.\n* `{ARROW}`: an Arrow IPC stream. If the query fails after its first rows, '
+        "the connection is aborted.\n\nA problem includes `sqlstate` in its fields, and `position` if the error "
+        "is in the query text."
+    ),
     body=json_content(SqlQuery, {"sql": "select $n + 1 as answer", "parameters": {"n": 41}}),
     answers={
         200: Answer(
@@ -59,9 +61,11 @@ FETCH = Operation(
     path=Template("/api/v1/sql/pages/{cursor}"),
     tag="sql",
     summary="Fetch the next page of a result",
-    description=f"The node that ran the query keeps its result for {format_duration(KEPT_SECONDS)} after each fetch, "
-    f"and for {format_duration(AGE_SECONDS_MAX)} at most.",
-    parameters=(path_parameter("cursor", "From the page before.", "5f0c9a7d3e1b2c4d6e8f0a1b-18000"),),
+    description=(
+        f"The node that ran the query keeps its result for {format_duration(KEPT_SECONDS)} after each fetch, and "
+        f"for at most {format_duration(AGE_SECONDS_MAX)} in total."
+    ),
+    parameters=(path_parameter("cursor", "Cursor from the previous page.", "5f0c9a7d3e1b2c4d6e8f0a1b-18000"),),
     answers={200: Answer("The page.", json_content(SqlPage))},
     roles=roles_for(Need.LOOK),
 )
@@ -74,7 +78,9 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
         kind = _accepted(exchange.head.headers.get("accept") or JSON)
         options = await exchange.document(SqlQuery, BODY_BYTES_MAX)
         if kind == ARROW and options.mode != "run":
-            raise InvalidArgument("rest.not_acceptable", "Arrow carries only rows", hint=f"accept {JSON}")
+            raise InvalidArgument(
+                "rest.not_acceptable", "the Arrow format can return only rows", hint=f"set the Accept header to {JSON}"
+            )
         statement = options.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
         accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] = {}
         requester = token_requester(exchange.bearer, exchange.request, authenticator)
@@ -103,6 +109,6 @@ def _accepted(header: str) -> str:
         if kind in _OFFERED:
             weights.setdefault(_OFFERED[kind], float(weight[1]) if weight else 1.0)
     if not any(weights.values()):
-        hint = f"accept {JSON}, {NDJSON} or {ARROW}"
-        raise InvalidArgument("rest.not_acceptable", "no form of a result is among those that you accept", hint=hint)
+        hint = f"set the Accept header to {JSON}, {NDJSON} or {ARROW}"
+        raise InvalidArgument("rest.not_acceptable", "the Accept header lists no supported result format", hint=hint)
     return max(weights, key=weights.__getitem__)

@@ -43,7 +43,7 @@ JUDGED_SECONDS = 1.0
 JUDGEMENT_BYTES = 1_024
 """What keeping one access is reckoned to cost."""
 Accesses = Collection[Callable[[], Awaitable[object]]]
-_STREAM = "add LIMIT, or ask for a stream with `Accept: application/x-ndjson`"
+_STREAM = "add LIMIT, or request a stream with `Accept: application/x-ndjson`"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -84,7 +84,7 @@ class Pages:
                 columns = columns_of(part)
             elif isinstance(part, Batch):
                 if len(lines) + len(part.data) > RESULT_BYTES_MAX:
-                    message = f"a result in pages has at most {format_bytes(RESULT_BYTES_MAX)}"
+                    message = f"a paginated result can be at most {format_bytes(RESULT_BYTES_MAX)}"
                     raise Failure.TOO_MANY_BYTES.error(message, hint=_STREAM)
                 lines += part.data
         result = _Result(
@@ -114,7 +114,7 @@ class Pages:
             or not start
             or result.lines[start - 1 : start] != b"\n"
         ):
-            raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token, or it has expired")
+            raise Failure.NO_SUCH_CURSOR.error("the cursor has expired, or does not exist on this node for this token")
         self._drop(name)
         self._keep(name, result)
         request.target = f"query {result.summary.id}"
@@ -129,7 +129,7 @@ class Pages:
         while len(self._kept) >= KEPT_MAX or sum(one.size for one in (new, *self._kept.values())) > KEPT_BYTES_MAX:
             spare = next((name for name, one in self._kept.items() if one.fetched), None) or self._stalled(new)
             if spare is None:
-                raise Failure.BUSY.error("this node has no room for another result in pages", hint=_STREAM)
+                raise Failure.BUSY.error("this node has no capacity for another paginated result", hint=_STREAM)
             self._drop(spare)
 
     def _stalled(self, new: _Result) -> str | None:

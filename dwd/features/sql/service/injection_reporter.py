@@ -77,7 +77,7 @@ class InjectionReporter:
             act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
             self._told[user] = _Told(act=act)
             self._audit_log.note(act)
-            _log.warning("an attack was seen", detector=act.code, subject=user, seen=act.detail, answer=act.after)
+            _log.warning("attack detected", detector=act.code, subject=user, seen=act.detail, answer=act.after)
             if len(self._events) < USERS_MAX:
                 self._events.setdefault(user, _event(act, seen))
 
@@ -119,7 +119,7 @@ def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> Au
 def _event(finding: AuditEvent, seen: str) -> RecordEvent:
     return RecordEvent(
         kind="sql.suspicious",
-        text=f"a query of {finding.user} looks like SQL injection: {seen}",
+        text=f"a query by {finding.user} looks like SQL injection: {seen}",
         about=(finding.user,),
         severity=Severity.WARNING,
         by=finding.user,

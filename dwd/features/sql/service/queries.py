@@ -105,7 +105,7 @@ class QueryService:
                 yield parts
         finally:
             if not task.done():
-                run.stop(Failure.CANCELLED.error("the client has left the query"))
+                run.stop(Failure.CANCELLED.error("the client abandoned the query"))
                 await asyncio.wait({task})
 
     async def messages(
@@ -206,7 +206,7 @@ class QueryService:
                 await run.hand(part)
                 if isinstance(part, Batch):
                     entry.rows += part.rows
-        raise InvariantViolation("the engine has ended an answer without a summary")
+        raise InvariantViolation("the engine finished a result without a summary")
 
     async def _watch(self, run: OpenQuery) -> None:
         try:
@@ -220,10 +220,10 @@ class QueryService:
     async def _look_at(self, run: OpenQuery) -> None:
         """Raises why the query may not go on."""
         if self._clock.monotonic() >= run.deadline:
-            raise Failure.TIMEOUT.error("the time of the query ran out before its client had taken the rows")
+            raise Failure.TIMEOUT.error("the query timed out before its client had fetched the rows")
         await run.requester.confirm()
         if not settings.ENABLED.of(self._stored(), node=self._node):
-            raise Failure.DISABLED.error("SQL is switched off on this node")
+            raise Failure.DISABLED.error("SQL is disabled on this node")
 
     async def _delay(self, entry: Entry) -> None:
         if (allowed := settings.FAILURES.of(self._stored())) is None:
@@ -231,7 +231,7 @@ class QueryService:
         if seconds := self._penalties.delay(entry.user, entry.address, self._clock.monotonic(), allowed=allowed):
             telemetry.DELAYED.add()
             if seconds > PAUSE_SECONDS_MAX:
-                error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed lately")
+                error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed recently")
                 error.fields["retry_after_seconds"] = math.ceil(seconds)
                 raise error
             await asyncio.sleep(seconds)
@@ -245,7 +245,9 @@ class QueryService:
     def _require_allowance(self, run: OpenQuery) -> None:
         allowance = settings.DAILY_BYTES.of(self._stored())
         if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
-            raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
+            raise Failure.ALLOWANCE.error(
+                f"your queries have reached the daily read limit of {format_bytes(allowance)}"
+            )
 
     def _judge(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
         techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
@@ -290,7 +292,7 @@ class QueryService:
 def _told(error: Exception, query: str) -> DwError:
     """Returns the error for the caller, with its SQLSTATE. A bug is only logged."""
     if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
-        _log.error("a query met a bug", query=query, exc_info=error)
-        return Failure.INTERNAL.error(f"the node failed unexpectedly; its log tells more under the id {query}")
+        _log.error("query failed with an internal error", query=query, exc_info=error)
+        return Failure.INTERNAL.error(f"internal error on the node; search its log for the ID {query}")
     error.fields["sqlstate"] = sqlstate(error)
     return error

@@ -41,7 +41,7 @@ class QueryQueue:
         """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
         own = len(self._lines.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
-            raise Failure.BUSY.error(f"{self.waiting} queries wait on this node, and {own} of them are yours")
+            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {own} of them are yours")
         turn = asyncio.Event()
         self._lines.setdefault(user, deque()).append(turn)
         try:
@@ -61,8 +61,8 @@ class QueryQueue:
                 await turn.wait()
         except TimeoutError:
             if not turn.is_set():
-                running = f"this node runs {self.running} queries, and {self._held[user]} of them are yours"
-                raise Failure.BUSY.error(f"no slot came free within {seconds:g} s: {running}") from None
+                running = f"this node is running {self.running} queries, and {self._held[user]} of them are yours"
+                raise Failure.BUSY.error(f"no query slot became free within {seconds:g} s: {running}") from None
 
     def _give_turns(self) -> None:
         slots, user_slots = self._sizes()

@@ -28,99 +28,108 @@ ENABLED = Setting(
     kind=SWITCH,
     default=True,
     per=Level.NODE,
-    affects="The node answers queries. Switching it off also ends those that run.",
+    affects="Whether the node runs queries. Turning this off also stops running queries.",
 )
 SANDBOX_REQUIRED = Setting(
     name="sql.sandbox_required",
     kind=SWITCH,
     default=True,
     per=Level.NODE,
-    affects="The node refuses queries unless its kernel keeps their processes from its files. Without that, a flaw in "
-    "DuckDB would give the node's keys to anybody who can ask a query.",
+    affects=(
+        "Reject queries unless the kernel can isolate query processes from the node's files. Without isolation, a "
+        "flaw in DuckDB could expose the node's keys to anyone who can run a query."
+    ),
 )
 TIMEOUT = Setting(
     name="sql.timeout",
     kind=Duration(least=1, most=3_600),
     default=int(_DEFAULTS.seconds),
-    affects="A query fails once it has run this long. The time in which its client takes the rows counts too.",
+    affects="Maximum run time of a query, including the time that its client takes to fetch the rows.",
 )
 MEMORY = Setting(
     name="sql.memory",
     kind=Size(least=64 * MIB, most=TIB),
     default=_DEFAULTS.memory_bytes,
     per=Level.NODE,
-    affects="A query may use this much memory for its work. A node runs up to sql.slots queries at once.",
+    affects="Maximum working memory of one query. A node runs up to sql.slots queries at once.",
 )
 THREADS = Setting(
     name="sql.threads",
     kind=Whole(least=1, most=256, unit="threads"),
     default=_DEFAULTS.threads,
     per=Level.NODE,
-    affects="A query computes with this many threads.",
+    affects="Number of threads that one query uses.",
 )
 TEMPORARY_SPACE = Setting(
     name="sql.temporary_space",
     kind=Size(least=0, most=TIB),
     default=_DEFAULTS.temporary_bytes,
     per=Level.NODE,
-    affects="A query may put this much into the node's data directory when its memory is full.",
+    affects="Maximum amount of data that one query can spill to the node's data directory when its memory is full.",
 )
 CACHE = Setting(
     name="sql.cache",
     kind=Size(least=0, most=TIB),
     default=256 * MIB,
     per=Level.NODE,
-    affects="The node keeps this much of what queries have read from files in memory, for a minute after its use.",
+    affects="Size of the node's memory cache for file data that queries read. Entries are kept for a minute after use.",
 )
 ROWS = Setting(
     name="sql.rows",
     kind=Whole(least=1, most=1_000_000_000, unit="rows"),
     default=_DEFAULTS.rows,
-    affects="A query with more rows in its result fails.",
+    affects="Maximum number of rows in a result. A query that returns more fails.",
 )
 SCANNED_BYTES = Setting(
     name="sql.scanned_bytes",
     kind=_BYTES,
     default=_DEFAULTS.scanned_bytes,
-    affects="A query that reads more than this from objects and system tables fails.",
+    affects=(
+        "Maximum amount of data that one query can read from objects and system tables. A query that reads more fails."
+    ),
 )
 DAILY_BYTES = Setting(
     name="sql.daily_bytes",
     kind=OrWord(_BYTES, "unlimited"),
     default=None,
-    affects="The queries of one user may read this much in a day, on all nodes together. A day begins at 00:00 UTC.",
+    affects=(
+        "Maximum amount of data that one user's queries can read per day, across all nodes. A day starts at 00:00 UTC."
+    ),
 )
 SLOTS = Setting(
     name="sql.slots",
     kind=Whole(least=1, most=SLOTS_MAX, unit="queries"),
     default=4,
     per=Level.NODE,
-    affects="A node runs this many queries at once. Further ones wait, and their users take turns.",
+    affects="Maximum number of concurrent queries on a node. Further queries are queued, and their users take turns.",
 )
 USER_SLOTS = Setting(
     name="sql.user_slots",
     kind=Whole(least=1, most=SLOTS_MAX, unit="queries"),
     default=2,
-    affects="A node runs this many queries of one user at once.",
+    affects="Maximum number of concurrent queries per user on a node.",
 )
 QUEUE_TIME = Setting(
     name="sql.queue_time",
     kind=Duration(least=0, most=600),
     default=20,
-    affects="A query waits this long for a slot. Then its client is told that the node is busy.",
+    affects="How long a query waits for a slot before it fails because the node is busy.",
 )
 ANSWER = Setting(
     name="sql.watch.answer",
     kind=OneOf({answer.value: answer for answer in WatchAction}),
     default=WatchAction.REFUSE,
-    affects="A query that looks like an injection raises an alert. With refuse it is also refused if its text "
-    "looks so. With refuse-all a parameter is enough, although parameters cannot change a query.",
+    affects=(
+        "Action on a query that looks like SQL injection. An alert is always raised. refuse: also reject the "
+        "query if its text is suspicious. refuse-all: also reject it if a parameter is suspicious, although "
+        "parameters cannot change a query."
+    ),
 )
 FAILURES = Setting(
     name="sql.watch.failures",
     kind=OrWord(Whole(least=1, most=10_000, unit="failed queries"), "off"),
     default=20,
-    affects="After this many failed queries in a short time, a node delays that user's next ones more and more.",
+    affects="Number of failed queries in a short time after which a node increasingly delays that user's queries.",
 )
 SETTINGS: tuple[AnySetting, ...] = (
     ENABLED,

@@ -8,23 +8,23 @@ from dwd.runtime.observability.metrics import Audience, counter, histogram
 from dwd.runtime.observability.tracing import Attribute, Recording
 
 SCANNED = counter(
-    "dwd.sql.scanned", "Bytes that queries have read from objects and system tables", "By", needed_by=Audience.OWNERS
+    "dwd.sql.scanned", "Bytes read by queries from objects and system tables", "By", needed_by=Audience.OWNERS
 )
 DELAYED = counter(
     "dwd.sql.delayed",
-    "Queries that were delayed or turned away because too many of their user's had failed",
+    "Queries delayed or rejected because their user had too many failed queries",
     "{query}",
     needed_by=Audience.ON_CALL,
 )
 _QUERIES = counter(
     "dwd.sql.queries",
-    "Queries that have ended: done, failed, refused or cancelled",
+    "Finished queries, by outcome: done, failed, refused or cancelled",
     "{query}",
     labels=("door", "outcome"),
     needed_by=Audience.ON_CALL,
 )
 _SECONDS = histogram(
-    "dwd.sql.seconds", "Time of the queries that were answered, with their waits", "s", needed_by=Audience.ON_CALL
+    "dwd.sql.seconds", "Duration of completed queries, including wait time", "s", needed_by=Audience.ON_CALL
 )
 
 

@@ -21,7 +21,7 @@ SMALL_BYTES = 2 * MIB
 """Such a batch passes when the node is full, so a few users cannot stop the ordinary queries of the others."""
 STALLED_SECONDS = 10.0
 """A batch that has waited so long gives way to a user who has less, when the node is full."""
-EVICTED = "the client did not take its rows, and others needed their memory"
+EVICTED = "the client did not fetch its rows, and their memory was needed for other queries"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -62,8 +62,10 @@ class UnsentRows:
                         self._release(held)
                         del held  # a traceback in the task refers to this frame, and that cycle would keep the rows
                 else:
-                    message = "this node holds too many rows that their clients have not taken"
-                    query.stop(Failure.BUSY.error(message, hint="read or close your unfinished results, or try later"))
+                    message = "this node is buffering too many rows that clients have not fetched"
+                    query.stop(
+                        Failure.BUSY.error(message, hint="read or close your unfinished results, or retry later")
+                    )
 
     def _make_room(self, user: str, size: int) -> bool:
         """Evicts nothing unless that makes the batch fit."""

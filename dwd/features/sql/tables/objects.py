@@ -99,7 +99,7 @@ class ObjectScan:
                 require_listable(away)
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
-            raise _advised(error, f"the objects of {bucket}/{prefix} cannot be listed", advice) from error
+            raise _advised(error, f"cannot list the objects in {bucket}/{prefix}", advice) from error
         self._requests = [it]
         for right in self._guarded:
             try:
@@ -168,7 +168,7 @@ class ObjectScan:
 
     def _unreadable(self, error: DwError, right: Right, where: str) -> DwError:
         names = ", ".join(self._guarded[right])
-        return _advised(error, f"{names} of {where} cannot be read", "select other columns, or narrow bucket and key")
+        return _advised(error, f"cannot read {names} of {where}", "select other columns, or filter by bucket and key")
 
     def _deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

@@ -120,7 +120,7 @@ class ScanGuard:
     def _require_role(self, method: str, what: str) -> None:
         role, roles = self._requester.role, METHODS[PREFIX + method].roles
         if role is None:
-            hint = "users have the tables objects, object_versions and buckets"
-            raise PermissionDenied("access.role", f"only operators may {what}", hint=hint)
+            hint = "users can query the tables objects, object_versions and buckets"
+            raise PermissionDenied("access.role", f"only operators are allowed to {what}", hint=hint)
         if role not in roles:
-            raise denied(role, f"may not {what}", roles)
+            raise denied(role, f"is not allowed to {what}", roles)

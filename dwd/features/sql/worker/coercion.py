@@ -125,5 +125,7 @@ def _counts_rows(node: Node) -> bool:
 
 
 def _changed(name: str, kind: str) -> DwError:
-    hint = "send a value of that type, or cast the parameter to the type that you mean"
-    return Failure.INVALID_PARAMETER.error(f"the parameter ${name:.80} would be changed to fit {kind}", hint=hint)
+    hint = "send a value of that type, or cast the parameter to the intended type"
+    return Failure.INVALID_PARAMETER.error(
+        f"parameter ${name:.80} cannot be converted to {kind} without changing its value", hint=hint
+    )

@@ -35,7 +35,7 @@ TEXT_CHARACTERS_MAX = 1500
 """A message, a hint and an origin are cut to this length, because DuckDB quotes whole values in its messages."""
 _WHAT = {
     Kind.BATCH: "a row of the result",
-    Kind.HEAD: "the list of the result's columns",
+    Kind.HEAD: "the column list of the result",
     Kind.DONE: "the plan",
     Kind.FIND: "a pattern",
     Kind.SCAN: "the filter of a system table",
@@ -121,7 +121,8 @@ def _short(text: str) -> str:
 def _send(end: socket.socket, kind: Kind, payload: bytes | memoryview, number: int, bytes_max: int) -> None:
     if len(payload) > bytes_max:
         raise Failure.TOO_LONG.error(
-            f"{_WHAT.get(kind, 'a part of the query')} is larger than {format_bytes(bytes_max)}", hint="ask for less"
+            f"{_WHAT.get(kind, 'a part of the query')} is larger than {format_bytes(bytes_max)}",
+            hint="request less data",
         )
     end.sendall(HEADER.pack(kind, number, len(payload)))
     if payload:

@@ -93,7 +93,7 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
     if failure.code == Failure.NO_SUCH_COLUMN.code:
         failure = advised_of_columns(failure, query.statement.text, compiled.table_columns)
         if compiled.sampled:
-            failure.hint += " (if only some files have the column, union_by_name => true finds it)"
+            failure.hint += " (if only some files have the column, set union_by_name => true)"
     raise failure
 
 

@@ -76,7 +76,7 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
         kind = "serialization"  # the library that reads a Parquet footer gives its errors no kind
     if known := _of_duckdb(kind, text, limits):
         return known, ""
-    return Failure.INTERNAL.error("the query met a bug"), _origin(error, kind)
+    return Failure.INTERNAL.error("the query failed with an internal error"), _origin(error, kind)
 
 
 def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwError:
@@ -86,7 +86,7 @@ def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwE
     if close := difflib.get_close_matches(name.lower(), [*columns, *_LAST_NAME.findall(candidates)], n=1):
         hint = f"did you mean {close[0]}?"
     else:
-        hint = "double quotes make a name; a string stands in single quotes" if text[at - 1 : at] == '"' else ""
+        hint = "double quotes denote an identifier; use single quotes for a string" if text[at - 1 : at] == '"' else ""
     return Failure.NO_SUCH_COLUMN.error(message, hint=hint, position=at)
 
 
@@ -106,9 +106,11 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
         return out_of_memory(limits.memory_bytes)
     if kind in _LOCKED or "configuration has been locked" in text:
-        return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
+        return Failure.FORBIDDEN_FUNCTION.error("queries cannot access local files, extensions or settings")
     if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):
-        return Failure.TOO_COMPLEX.error(text, hint="read(..., columns => {'name': 'JSON'}) leaves a value unparsed")
+        return Failure.TOO_COMPLEX.error(
+            text, hint="use read(..., columns => {'name': 'JSON'}) to leave a value unparsed"
+        )
     if of_reader := reader_error(text):
         return of_reader
     failure = _BY_KIND.get(kind)

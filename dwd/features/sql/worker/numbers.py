@@ -22,8 +22,11 @@ def require_exact(connection: duckdb.DuckDBPyConnection, values: Mapping[str, Va
         if kinds <= {int, float, Decimal} and (Decimal in kinds or len(kinds) > 1):
             taken = _items(connection.execute("SELECT ?", [value]).fetchall()[0][0])
             if any(one != other and str(one).lower() != "nan" for one, other in zip(given, taken, strict=True)):
-                hint = "a decimal has up to 38 digits, and the numbers of a list share one type; or send a float"
-                raise Failure.INVALID_PARAMETER.error(f"the parameter ${name:.80} would be rounded", hint=hint)
+                hint = (
+                    "a decimal can have at most 38 digits, and the numbers in a list share one type; use fewer "
+                    "digits or send a float"
+                )
+                raise Failure.INVALID_PARAMETER.error(f"parameter ${name:.80} would be rounded", hint=hint)
 
 
 def _items(value: object) -> Iterator[object]:

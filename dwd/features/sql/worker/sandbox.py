@@ -95,7 +95,7 @@ def limit(limits: Limits) -> None:
 def forbid_forks() -> None:
     """Needs no_new_privs to be set. Raises OSError."""
     if (machine := _MACHINES.get((os.uname().machine, struct.calcsize("P")))) is None:
-        raise OSError(errno.ENOSYS, "the system calls of this processor are not known")
+        raise OSError(errno.ENOSYS, "system call numbers are unknown for this CPU architecture")
     architecture, clone, forks = machine
     refuse = (_RETURN, 0, 0, _FAIL | errno.EPERM)
     # An instruction is an operation, how many to skip if it holds, how many if not, and an operand.

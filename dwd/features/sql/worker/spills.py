@@ -114,9 +114,9 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
                 finally:
                     os.close(descriptor)
         except OSError:
-            self._fail(Failure.TEMPORARY_SPACE.error("the node has no room for the query's temporary data"))
+            self._fail(Failure.TEMPORARY_SPACE.error("the node has no free space for the query's temporary data"))
         except InvalidTag:
-            self._fail(Failure.INTERNAL.error("the query's temporary data was damaged on the node's disk"))
+            self._fail(Failure.INTERNAL.error("the query's temporary data was corrupted on the node's disk"))
 
 
 class SpillFile:

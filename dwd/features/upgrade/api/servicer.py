@@ -136,7 +136,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     newest = every[-1] if every else None
     shown = next((one for one in every if one.number == number), None) if number else newest
     if number and shown is None:
-        raise NotFound("upgrade.not_found", f"there is no upgrade {number}", hint="see `dwctl upgrade history`")
+        raise NotFound("upgrade.not_found", f"upgrade {number} not found", hint="see `dwctl upgrade history`")
     job, active = job_of(view.live_jobs()), context.meta.version(CONTROL_GROUP)
     finalized = series_at(active)
     found = status_of(newest, job, {Release.parse(one.version) for one in nodes if one.version}, finalized)

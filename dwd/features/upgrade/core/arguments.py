@@ -25,9 +25,11 @@ _NAMES = ("target", "method", "canary", "on_failure", "waive", *_RANGES)
 def parse_spec(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> UpgradeSpec:
     """`method` holds where the arguments name none. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - set(_NAMES)):
-        raise bad_arguments(f"an upgrade takes no {unknown[0][:40]!r}", f"it takes {', '.join(_NAMES)}")
+        raise bad_arguments(
+            f"unknown upgrade argument {unknown[0][:40]!r}", f"supported arguments: {', '.join(_NAMES)}"
+        )
     if "target" not in arguments:
-        raise bad_arguments("an upgrade needs a target", "name the release, like 1.1.0")
+        raise bad_arguments("an upgrade requires a target release", "specify a release, such as 1.1.0")
     numbers = {name: _number(name, arguments[name]) for name in _RANGES if name in arguments}
     return UpgradeSpec(
         target=str(Release.parse(arguments["target"])),
@@ -50,5 +52,5 @@ def _number(name: str, text: str) -> int:
     least, most = _RANGES[name]
     if (number := parse_number(text)) is None or not least <= number <= most:
         unit = "nodes" if name == "at_once" else "seconds"
-        raise bad_arguments(f"{name} is out of range", f"give {least} to {most} {unit}")
+        raise bad_arguments(f"{name} is out of range", f"specify {least} to {most} {unit}")
     return number

@@ -92,7 +92,8 @@ def leak(watch: SoakCursor) -> str:
     if min(second - first, third - second, now - third) < GROWTH_BYTES_MIN:
         return ""
     return (
-        f"its memory keeps growing, and is {format_bytes(now)} above the {format_bytes(watch.peer_bytes)} of its peers"
+        f"its memory usage keeps growing and is {format_bytes(now)} above the "
+        f"{format_bytes(watch.peer_bytes)} of its peers"
     )
 
 
@@ -101,11 +102,11 @@ def regression(served: Sequence[Served], canary: str) -> str:
     own, peers = [one for one in served if one.node == canary], [one for one in served if one.node != canary]
     errors, share = sum(one.errors for one in own), _error_share(own)
     if errors >= ERRORS_MIN and share > max(ERROR_SHARE_MIN, FACTOR * _error_share(peers)):
-        return f"it failed {share:.1%} of its requests, and its peers {_error_share(peers):.1%}"
+        return f"its error rate is {share:.1%}, compared with {_error_share(peers):.1%} on its peers"
     for operation, seconds, usual in _compared(served, canary):
         if seconds > max(FACTOR * usual, usual + SLOWER_SECONDS_MIN):
-            took = f"{format_duration(seconds)}, and on its peers {format_duration(usual)}"
-            return f"it is slow: the slowest tenth of {operation} took over {took}"
+            took = f"{format_duration(seconds)}, compared with {format_duration(usual)} on its peers"
+            return f"it is slow: the p90 latency of {operation} is {took}"
     return ""
 
 
@@ -113,8 +114,8 @@ def evidence(served: Sequence[Served], canary: str, watch: SoakCursor) -> str:
     """Says what a canary that has passed was judged by. It also says what could not be judged."""
     requests = round(sum(one.requests for one in served if one.node == canary))
     watched = format_duration(round(watch.seconds))
-    told = f"{canary} showed no fault in {watched}, judged by {counted(requests, 'request')}"
-    return told if _compared(served, canary) else f"{told}; too few were served to compare its latency"
+    told = f"{canary} showed no problems in {watched}, based on {counted(requests, 'request')}"
+    return told if _compared(served, canary) else f"{told}; too few requests to compare latency"
 
 
 def _error_share(served: Sequence[Served]) -> float:

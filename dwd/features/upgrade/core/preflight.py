@@ -103,18 +103,18 @@ def failed(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = T
 
 def unknown(check: Check, why: str) -> PreflightResult:
     """A waiver accepts a known cost. Nobody may waive a quorum that was not looked at."""
-    hint = "see `dwctl cluster status`, then try again"
-    return failed(check, [f"it could not be checked: {why}"], hint, waivable=check is not Check.QUORUM)
+    hint = "check `dwctl cluster status`, then try again"
+    return failed(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
 
 
 def nodes(daemons: Sequence[Daemon]) -> PreflightResult:
     if down := [one.name for one in daemons if not one.up]:
-        hint = f"bring it back or remove it: `dwctl why {down[0]}`"
-        return failed(Check.NODES, [f"no answer from {first_few(down)}"], hint)
+        hint = f"restart or remove the node; see `dwctl why {down[0]}`"
+        return failed(Check.NODES, [f"no response from {first_few(down)}"], hint)
     if aside := [one.name for one in daemons if one.failed_over]:
-        hint = f"return it: `dwctl failover node {aside[0]} --return`"
+        hint = f"fail it back with `dwctl failover node {aside[0]} --return`"
         return failed(Check.NODES, [f"failed over: {first_few(aside)}"], hint)
-    return passed(Check.NODES, f"{len(daemons)} of {len(daemons)} are up")
+    return passed(Check.NODES, f"{len(daemons)} of {len(daemons)} nodes are up")
 
 
 def quorum(picture: SurvivalSnapshot) -> PreflightResult:
@@ -125,11 +125,11 @@ def quorum(picture: SurvivalSnapshot) -> PreflightResult:
         return failed(Check.QUORUM, faults, "see `dwctl raft status`", waivable=False)
     fatal = now.fatal_to_groups(Goal.NODE)
     if not fatal:
-        return passed(Check.QUORUM, "every group keeps its quorum with any one node away")
-    faults = [f"{group_name(group)} stops without {now.named(Goal.NODE, node)}" for group, node in fatal.items()]
+        return passed(Check.QUORUM, "every group keeps quorum with any one node down")
+    faults = [f"{group_name(group)} loses quorum without {now.named(Goal.NODE, node)}" for group, node in fatal.items()]
     if fatal.keys() <= LossAnalysis(picture, mended=True).fatal_to_groups(Goal.NODE).keys():
-        return failed(Check.QUORUM, faults, "a quorum needs three voters; without them clients wait during a restart")
-    return failed(Check.QUORUM, faults, "a voter does not work: see `dwctl raft status`", waivable=False)
+        return failed(Check.QUORUM, faults, "use at least three voters; with fewer, clients must wait during a restart")
+    return failed(Check.QUORUM, faults, "a voter is unhealthy: see `dwctl raft status`", waivable=False)
 
 
 def survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, GoalStatus]]) -> PreflightResult:
@@ -137,20 +137,22 @@ def survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, Goa
     fatal = {scheme: now.fatal_to_blocks(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
     if lost := {scheme: node for scheme, node in fatal.items() if node is not None}:
         faults = [f"blocks of {s.scheme} cannot be read without {now.named(Goal.NODE, n)}" for s, n in lost.items()]
-        return failed(Check.SURVIVAL, faults, "see `dwctl topology tree`; such reads fail while that node restarts")
+        return failed(
+            Check.SURVIVAL, faults, "see `dwctl topology tree`; reads of these blocks fail while that node restarts"
+        )
     if doubts := picture.stock.doubts():
-        return failed(Check.SURVIVAL, doubts, "wait for repair: `dwctl wait heal=done`")
+        return failed(Check.SURVIVAL, doubts, "wait for repair with `dwctl wait heal=done`")
     if missed := [(aim, verdict) for aim, verdict in verdicts if verdict.state is not GoalState.KEPT]:
         faults = [f"the goal of {aim.bucket} is {verdict.state}: {verdict.reason}" for aim, verdict in missed]
         return failed(Check.SURVIVAL, faults, missed[0][1].remedy)
-    return passed(Check.SURVIVAL, "every block stays readable with any one node away, and every goal is kept")
+    return passed(Check.SURVIVAL, "every block stays readable with any one node down, and every goal is met")
 
 
 def jobs(live: Sequence[JobRow]) -> PreflightResult:
     if found := [row for row in live if row.kind in UNINTERRUPTIBLE]:
-        faults = [f"{job_name(row.job)} ({row.kind}) is not over" for row in found]
-        return failed(Check.JOBS, faults, f"wait for it or cancel it: `dwctl job watch {job_name(found[0].job)}`")
-    return passed(Check.JOBS, "no job runs that must not be interrupted")
+        faults = [f"{job_name(row.job)} ({row.kind}) has not finished" for row in found]
+        return failed(Check.JOBS, faults, f"wait for it with `dwctl job watch {job_name(found[0].job)}`, or cancel it")
+    return passed(Check.JOBS, "no uninterruptible jobs are running")
 
 
 def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
@@ -162,35 +164,42 @@ def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
             if one.error:
                 faults.append(f"{node}: {one.path}: {one.error}")
             elif one.free < wanted:
-                faults.append(f"{node}: {one.path} has {format_bytes(one.free)} free of {format_bytes(wanted)} needed")
+                faults.append(f"{node}: {one.path} has {format_bytes(one.free)} free, but needs {format_bytes(wanted)}")
             stuck |= one.holds_log and (bool(one.error) or not one.free)
     if faults:
-        return failed(Check.DISK, faults, "make room: `dwctl doctor` names the disks", waivable=not stuck)
+        return failed(Check.DISK, faults, "free up space; `dwctl doctor` lists the disks", waivable=not stuck)
     least = min((one.free for own in disks.values() for one in own if one.holds_log), default=0)
-    return passed(Check.DISK, f"every disk has room; the fullest data directory has {format_bytes(least)} free")
+    return passed(
+        Check.DISK, f"every disk has enough free space; the fullest data directory has {format_bytes(least)} free"
+    )
 
 
 def certificates(credentials: Sequence[Credential]) -> PreflightResult:
     """A node whose certificate has ended cannot come back from its restart."""
     if late := [one for one in credentials if one.alarmed]:
-        faults = [f"that of {one.holder} is not renewed (left: {time_left(one.seconds_left)})" for one in late]
+        faults = [
+            f"the certificate of {one.holder} has not been renewed (time left: {time_left(one.seconds_left)})"
+            for one in late
+        ]
         valid = all(one.seconds_left > 0 for one in late)
-        return failed(Check.CERTIFICATES, faults, "`dwctl doctor` says how to renew it", waivable=valid)
+        return failed(Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid)
     least = min((one.seconds_left for one in credentials), default=0)
-    return passed(Check.CERTIFICATES, f"the first one ends in {time_left(least)}")
+    return passed(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
 
 
 def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
     """Takes the age of the oldest change that each policy has not saved. It is None before the first backup."""
     if not unsaved_seconds:
-        return failed(Check.BACKUPS, ["the cluster has no backup policy"], "make one: `dwctl backup policy --help`")
+        return failed(
+            Check.BACKUPS, ["the cluster has no backup policy"], "create one; see `dwctl backup policy --help`"
+        )
     stale = {name: age for name, age in unsaved_seconds.items() if age is None or age > BACKUP_SECONDS_MAX}
     if stale:
         faults = [
             f"policy {name} has no backup" if age is None else f"policy {name} is {format_duration(age)} behind"
             for name, age in stale.items()
         ]
-        return failed(Check.BACKUPS, faults, f"take one: `dwctl backup run {min(stale)}`")
+        return failed(Check.BACKUPS, faults, f"run `dwctl backup run {min(stale)}`")
     oldest = max(age or 0 for age in unsaved_seconds.values())
     return passed(Check.BACKUPS, f"no policy is more than {format_duration(oldest)} behind")
 
@@ -199,19 +208,21 @@ def error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
     """Drills do not count: an upgrade spends none of their budget."""
     counting = [one for one in statuses if one.objective.unit is not Unit.DRILLS and one.state is not State.NO_DATA]
     if short := [one for one in counting if one.state is not State.OK]:
-        faults = [f"the budget of {one.objective.name} is {one.state}" for one in short]
+        faults = [f"the error budget of {one.objective.name} is {one.state}" for one in short]
         return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {short[0].objective.name}`")
     if not counting:
-        return passed(Check.ERROR_BUDGET, "nothing has been counted yet")
-    return passed(Check.ERROR_BUDGET, f"budget is left for {counted(len(counting), 'objective')}, and none burns")
+        return passed(Check.ERROR_BUDGET, "no SLO data yet")
+    return passed(
+        Check.ERROR_BUDGET, f"error budget remains for {counted(len(counting), 'objective')}, and none is burning"
+    )
 
 
 def check_waivers(waived: Collection[str]) -> None:
     """Raises InvalidArgument for a name that is no check, and for a check that has no waiver."""
     for name in waived:
         if name not in WAIVABLE:
-            why = "cannot be waived" if name in tuple(Check) else "is no check"
-            hint = f"these can be waived: {', '.join(WAIVABLE)}"
+            why = "cannot be waived" if name in tuple(Check) else "is not a known check"
+            hint = f"checks that can be waived: {', '.join(WAIVABLE)}"
             raise InvalidArgument("upgrade.no_waiver", f"{name[:64]!r} {why}", hint=hint)
 
 
@@ -226,14 +237,16 @@ def require_clear(findings: Sequence[PreflightResult], waived: Collection[str]) 
     """
     check_waivers(waived)
     if found := blockers(findings, waived):
-        hints = [f"{one.check}: {one.hint}" + (f", or `--waive {one.check}`" if one.waivable else "") for one in found]
+        hints = [
+            f"{one.check}: {one.hint}" + (f", or pass `--waive {one.check}`" if one.waivable else "") for one in found
+        ]
         raise SafetyRefused(
             "upgrade.blocked",
             "the upgrade is blocked by " + "; ".join(f"{one.check} ({one.text})" for one in found),
             hint="; ".join(hints),
             checks=",".join(one.check for one in found),
         )
-    waivers = (f"the check {name} is waived" for name in WAIVABLE if name in waived)
+    waivers = (f"check {name} is waived" for name in WAIVABLE if name in waived)
     return (*waivers, *(one.hint for one in findings if one.passed and one.hint))
 
 
@@ -256,26 +269,29 @@ def versions(
     earlier = sorted(running - {target})
     if not earlier and finalized.name == _follows(target, target, sites):
         return passed(
-            Check.VERSIONS, f"every node was switched to {target} by hand; the upgrade records and watches it"
+            Check.VERSIONS, f"every node was switched to {target} manually; the upgrade will record and monitor this"
         )
     if not earlier:
         hint = "see `dwctl upgrade status`"
-        return failed(Check.VERSIONS, [f"every node that answers runs {target} already"], hint)
+        return failed(Check.VERSIONS, [f"every reachable node already runs {target}"], hint)
     if earlier[-1] > target:
-        hint = "the way back is `dwctl upgrade rollback`"
-        return failed(Check.VERSIONS, [f"{target} is older than {earlier[-1]}, which runs here"], hint)
+        hint = "to roll back, run `dwctl upgrade rollback`"
+        return failed(Check.VERSIONS, [f"{target} is older than the running release {earlier[-1]}"], hint)
     if len(earlier) > 1:
-        hint = f"bring every node to {earlier[-1]} first, so that there is one release to go back to"
+        hint = f"switch every node to {earlier[-1]} first, so that there is a single release to roll back to"
         return failed(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
     return _step(earlier[0], target, finalized, _follows(target, earlier[0], sites))
 
 
 def _step(source: Release, target: Release, finalized: Series, follows: str) -> PreflightResult:
     if source.series == target.series or finalized.name in {target.series, follows}:
-        return passed(Check.VERSIONS, f"{source} to {target}, in a cluster that is finalised at {finalized.name}")
+        return passed(Check.VERSIONS, f"{source} to {target}; the cluster is finalized at {finalized.name}")
     if follows == source.series:
-        fault = f"a rolling upgrade to {target} begins at {follows}, and this cluster is finalised at {finalized.name}"
-        return failed(Check.VERSIONS, [fault], "finish the last upgrade: `dwctl upgrade finalize`")
+        fault = (
+            f"a rolling upgrade to {target} must start from {follows}, but this cluster is finalized at "
+            f"{finalized.name}"
+        )
+        return failed(Check.VERSIONS, [fault], "finish the previous upgrade with `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
     hint = f"upgrade to {between} first and finalize it, or see `dwctl help upgrade-by-hand`"
@@ -294,28 +310,30 @@ def _follows(target: Release, source: Release, sites: Sequence[NodeInspection]) 
 def installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
     """A node that was switched by hand must still have the earlier release, or it has no way back."""
     if silent := [one for one in sites if one.silence and not one.installation]:
-        fault = f"nothing is known of {first_few(one.node for one in silent)}: {silent[0].silence}"
-        return failed(Check.INSTALLED, [fault], "slots need `dwd slot run` on every node; see also --method")
+        fault = f"cannot inspect {first_few(one.node for one in silent)}: {silent[0].silence}"
+        return failed(Check.INSTALLED, [fault], "slots require `dwd slot run` on every node; see also --method")
     seen = {one.node: one.installation for one in sites if one.installation}
     for release in (target, *sorted({one.active for one in seen.values()} - {target})):
         if lacking := [node for node, one in seen.items() if release not in one.installed]:
             fault = f"{release} is not installed on {first_few(lacking)}"
-            return failed(Check.INSTALLED, [fault], "install it there: `dwd slot install`")
+            return failed(Check.INSTALLED, [fault], "run `dwd slot install` there")
     if len(seen) < len(sites):
-        return passed(Check.INSTALLED, f"not checked: this method brings {target} when it switches")
-    return passed(Check.INSTALLED, f"every node has {target}, and the release to go back to")
+        return passed(Check.INSTALLED, f"not checked: this method fetches {target} when it switches a node")
+    return passed(Check.INSTALLED, f"every node has {target} and the release to roll back to")
 
 
 def configuration(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
     if faults := list(_faults(sites)):
-        return failed(Check.CONFIGURATION, faults, f"fix it there; `dwd check-config` of {target} tells more")
+        return failed(
+            Check.CONFIGURATION, faults, f"fix the problem on that node; run `dwd check-config` of {target} for details"
+        )
     if unasked := [one.node for one in sites if one.fitness is None]:
-        return passed(Check.CONFIGURATION, f"not checked: {target} could not be asked on {first_few(unasked)}")
+        return passed(Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unasked)}")
     return passed(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
 
 
 def _faults(sites: Sequence[NodeInspection]) -> Iterator[str]:
     for one in sites:
         if one.silence and one.installation:  # the others block `installed`
-            yield f"{one.node} could not be asked: {one.silence}"
+            yield f"could not check {one.node}: {one.silence}"
         yield from (f"{one.node}: {fault}" for fault in (one.fitness.faults if one.fitness else ()))

@@ -68,7 +68,7 @@ class ClusterSnapshot:
 
     def leaderless(self) -> str:
         names = [group_name(group) for group, told in self.groups.items() if told is None]
-        return f"nobody leads {first_few(names)}" if names else ""
+        return f"no leader for {first_few(names)}" if names else ""
 
     def commits(self) -> dict[GroupId, int]:
         return {group: told.commit for group, told in self.groups.items() if told is not None}
@@ -80,7 +80,7 @@ def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[
     `marks` are the commit indexes at some moment after its start. Under load it never reaches the current ones.
     """
     if not node.answers:
-        return f"{node.name} does not answer"
+        return f"{node.name} is not responding"
     if node.faults:
         return node.faults[0]
     behind = [
@@ -94,7 +94,7 @@ def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[
 def not_redundant(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
     """Returns why repair is not done, or an empty string. Up to `allowed` blocks may be under-replicated."""
     if snapshot.short is None:
-        return "not every shard has told how its blocks stand"
+        return "some shards have not reported their block redundancy"
     return f"repair is pending for {counted(snapshot.short - allowed, 'block')}" if snapshot.short > allowed else ""
 
 
@@ -112,6 +112,6 @@ def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
 def not_healthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ()) -> str:
     """Returns why some node is unhealthy, or an empty string. Ignores the nodes in `apart`."""
     if silent := [name for name in snapshot.silent() if name not in apart]:
-        return f"no answer from {first_few(silent)}"
+        return f"no response from {first_few(silent)}"
     faults = (not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
     return next(filter(None, faults), "")

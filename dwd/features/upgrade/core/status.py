@@ -54,7 +54,7 @@ def upgrade_status(
     """Returns the status of the newest `upgrade`. `running` holds the nodes' releases, as far as they are known."""
     if upgrade is not None and upgrade.is_open:
         if upgrade.phase is Phase.UPGRADED and job is None and Release.parse(upgrade.source) in running:
-            summary = f"the upgrade to {upgrade.order.target} had reached every node, but some run {upgrade.source} now"
+            summary = f"every node was upgraded to {upgrade.order.target}, but some now run {upgrade.source}"
             return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=_GO_ON_OR_BACK)
         return _open(upgrade, job)
     if job is not None:
@@ -63,13 +63,13 @@ def upgrade_status(
         return UpgradeStatus(summary=summary, waits=Waits.OPERATOR if paused else Waits.ITSELF, next=_GO_ON * paused)
     releases = sorted(set(running))
     if len(releases) > 1:
-        summary = f"the nodes run {first_few(releases)}, and no upgrade is under way"
+        summary = f"the nodes run {first_few(releases)}, and no upgrade is in progress"
         return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=f"dwctl upgrade plan {releases[-1]}")
     if releases and releases[0].series != finalized.name:
-        summary = f"the nodes run {releases[0]}, and the cluster is still finalised at {finalized.name}"
+        summary = f"the nodes run {releases[0]}, but the cluster is still finalized at {finalized.name}"
         return UpgradeStatus(summary=summary, waits=Waits.FINALIZING, next=_FINALIZE)
     runs = f"; the nodes run {releases[0]}" if releases else ""
-    return UpgradeStatus(summary=f"no upgrade is under way{runs}", waits=Waits.NOTHING)
+    return UpgradeStatus(summary=f"no upgrade is in progress{runs}", waits=Waits.NOTHING)
 
 
 def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -> str:
@@ -77,14 +77,19 @@ def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Descri
     if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
         return ""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
-        return f"closed: the upgrade skipped a series; only a backup from before brings {upgrade.source} back"
+        return (
+            f"closed: the upgrade skipped a series; to return to {upgrade.source}, restore a backup from before "
+            "the upgrade"
+        )
     source = Release.parse(upgrade.source).series
     earlier = next((one.version for one in SERIES if one.name == source), active)
     applied = [one for one in migrations if earlier < one.version <= active]
     if final := next((one for one in applied if one.irreversible), None):
-        return f"closed: {final} cannot be undone; only a backup from before brings {upgrade.source} back"
-    undoing = f"undoes {counted(len(applied), 'migration')}, and " if applied else ""
-    return f"open: a rollback {undoing}brings {upgrade.source} back with all objects written meanwhile"
+        return (
+            f"closed: {final} cannot be undone; to return to {upgrade.source}, restore a backup from before the upgrade"
+        )
+    undoing = f"reverts {counted(len(applied), 'migration')} and " if applied else ""
+    return f"open: a rollback {undoing}returns to {upgrade.source}, keeping all objects written since the upgrade"
 
 
 def _open(upgrade: Upgrade, job: JobRow | None) -> UpgradeStatus:
@@ -95,33 +100,33 @@ def _open(upgrade: Upgrade, job: JobRow | None) -> UpgradeStatus:
         return UpgradeStatus(summary=f"{what} has stopped: {upgrade.reason}", waits=Waits.OPERATOR, next=way_on)
     if phase is Phase.UPGRADED and job is None:
         due = None if upgrade.auto_finalize_refusal else upgrade.finalize_unix_ms
-        outlook = f"will be finalised at {format_time(due)}" if due else _not_finalized(upgrade)
+        outlook = f"will be finalized at {format_time(due)}" if due else _not_finalized(upgrade)
         return UpgradeStatus(
-            summary=f"{name} has reached every node, and {outlook}",
+            summary=f"{name} is complete on every node and {outlook}",
             waits=Waits.ITSELF if due else Waits.FINALIZING,
             next=f"{_FINALIZE}, or dwctl upgrade rollback",
             since_unix_ms=None if due else upgrade.phase_unix_ms,
         )
     doing, way_on = {
-        Phase.CANARY: (f"tries {upgrade.canary} first", _GO_ON_OR_BACK),
-        Phase.ROLLING: ("goes from node to node", _GO_ON_OR_BACK),
+        Phase.CANARY: (f"is testing the canary {upgrade.canary}", _GO_ON_OR_BACK),
+        Phase.ROLLING: ("is rolling out", _GO_ON_OR_BACK),
         Phase.ROLLING_BACK: ("is being rolled back", _GO_ON),
-        Phase.FINALIZING: ("is being finalised", _GO_ON if job else _FINALIZE),
-    }.get(phase, ("is being taken up again", _GO_ON))
+        Phase.FINALIZING: ("is being finalized", _GO_ON if job else _FINALIZE),
+    }.get(phase, ("is resuming", _GO_ON))
     return _driven(name, doing, job, way_on)
 
 
 def _not_finalized(upgrade: Upgrade) -> str:
     if upgrade.auto_finalize_refusal:
-        return f"cannot be finalised by itself: {upgrade.auto_finalize_refusal}"
+        return f"cannot be finalized automatically: {upgrade.auto_finalize_refusal}"
     if upgrade.auto_finalize_job:
-        return f"{job_name(JobId(upgrade.auto_finalize_job))} has ended without finalising it"
-    return "is not finalised"
+        return f"is not finalized: {job_name(JobId(upgrade.auto_finalize_job))} ended without finalizing it"
+    return "is not finalized"
 
 
 def _driven(name: str, doing: str, job: JobRow | None, way_on: str) -> UpgradeStatus:
     if job is None:
-        return UpgradeStatus(summary=f"{name} {doing}, but no job works on it", waits=Waits.OPERATOR, next=way_on)
+        return UpgradeStatus(summary=f"{name} {doing}, but has no running job", waits=Waits.OPERATOR, next=way_on)
     if job.state is JobState.PAUSED:
-        return UpgradeStatus(summary=f"{name} {doing}, and is paused", waits=Waits.OPERATOR, next=way_on)
+        return UpgradeStatus(summary=f"{name} {doing}, but is paused", waits=Waits.OPERATOR, next=way_on)
     return UpgradeStatus(summary=f"{name} {doing}", waits=Waits.ITSELF, next=f"dwctl job watch {job_name(job.job)}")

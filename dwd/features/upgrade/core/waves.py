@@ -33,8 +33,8 @@ def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequen
     ahead = [one.name for one in nodes if one.release == target]
     possible = ahead or (sequence[:1] if sequence else [])
     if wanted and possible and wanted not in possible:
-        why = f"{ahead[0]} runs {target} already" if ahead else f"the platform begins with {possible[0]}"
-        raise InvalidArgument("upgrade.canary", f"{wanted} cannot be the canary: {why}", hint="name no canary")
+        why = f"{ahead[0]} already runs {target}" if ahead else f"the platform upgrades {possible[0]} first"
+        raise InvalidArgument("upgrade.canary", f"{wanted} cannot be the canary: {why}", hint="omit the canary")
     return wanted or (possible[0] if possible else min(nodes, key=lambda one: one.leads_control).name)
 
 

@@ -74,11 +74,11 @@ class PodApi:
         if status >= 300:
             raise _refusal(status, resource, name, document)
         if not _is_result(document, method, name):
-            raise _unreachable("its answer cannot be read")
+            raise _unreachable("its response is invalid")
         return document
 
     def _account(self) -> tuple[str, str, ssl.SSLContext]:
-        hint = "[kubernetes] is for pods of the Helm chart, which mount the token of their service account"
+        hint = "use [kubernetes] only in pods of the Helm chart, which mount their service account token"
         if not self._host:
             raise InvalidArgument("kubernetes.no_pod", "KUBERNETES_SERVICE_HOST is not set", hint=hint)
         try:
@@ -86,7 +86,7 @@ class PodApi:
             return token, namespace, client_context((self._account_dir / "ca.crt").read_bytes())
         except (OSError, ValueError) as error:
             raise InvalidArgument(
-                "kubernetes.no_pod", f"{self._account_dir} holds no service account", hint=hint
+                "kubernetes.no_pod", f"no service account found in {self._account_dir}", hint=hint
             ) from error
 
 
@@ -117,27 +117,29 @@ def _is_result(document: Document, method: str, name: str) -> bool:
 def _unreachable(why: str) -> Unavailable:
     return Unavailable(
         "kubernetes.unreachable",
-        f"the API server of Kubernetes is out of reach: {why}",
-        hint="see that network policies let the pods call it",
+        f"the Kubernetes API server is unreachable: {why}",
+        hint="check that network policies allow the pods to reach it",
     )
 
 
 def _refusal(status: int, resource: Resource, name: str, answer: Document) -> DwError:
     if answer.get("kind") != "Status":  # a proxy's 404 does not say that the object is gone
-        return _unreachable(f"it answers with status {status}, and not as an API server does")
+        return _unreachable(f"received status {status} in a response that is not from an API server")
     what = f"{resource.kind} {name}"
     # The API server may quote a patch that it refuses.
     told = answer.get("reason" if resource is Resource.SECRET else "message", status)
-    message = f"Kubernetes refuses the call for {what}: {str(told)[:REASON_CHARACTERS_MAX]}"
+    message = f"Kubernetes rejected the request for {what}: {str(told)[:REASON_CHARACTERS_MAX]}"
     match status:
         case 404:
-            return NotFound("kubernetes.not_found", f"Kubernetes has no {what}", hint="`helm upgrade` makes it anew")
+            return NotFound(
+                "kubernetes.not_found", f"{what} not found in Kubernetes", hint="run `helm upgrade` to create it again"
+            )
         case 409:
-            return Conflict("kubernetes.changed", f"{what} has changed meanwhile", hint="try again")
+            return Conflict("kubernetes.changed", f"{what} was modified concurrently", hint="try again")
         case 403:
-            hint = "change `replicas` with helm, not with kubectl; upgrades need the value upgrades.managed"
+            hint = "change `replicas` with helm, not with kubectl; upgrades require the Helm value upgrades.managed"
             return PermissionDenied("kubernetes.forbidden", message, hint=hint)
         case 400 | 422:
-            return InvalidArgument("kubernetes.refused", message, hint="see the admission policies of the namespace")
+            return InvalidArgument("kubernetes.refused", message, hint="check the admission policies of the namespace")
         case _:  # also 401: the kubelet replaces a token that has run out
-            return _unreachable(f"it answers with status {status}")
+            return _unreachable(f"it responded with status {status}")

@@ -10,14 +10,14 @@ from dwd.runtime.config.sections import Section
 
 
 class Kubernetes(Section):
-    """For a node that is a pod of the Helm chart, which writes this section."""
+    """Settings for a node that runs as a pod. The Helm chart writes this section."""
 
     stateful_set: str = Field(
         default="",
         pattern=r"^([a-z0-9][a-z0-9-]{0,51})?$",
-        description="The StatefulSet that this pod belongs to. Empty: the node never calls Kubernetes.",
+        description="StatefulSet that this pod belongs to. If empty, the node never calls Kubernetes.",
     )
     account_dir: Path = Field(
         default=Path("/var/run/secrets/kubernetes.io/serviceaccount"),
-        description="Where the pod finds its token, its namespace and the authority of the API server.",
+        description="Directory with the pod's token, its namespace and the CA certificate of the API server.",
     )

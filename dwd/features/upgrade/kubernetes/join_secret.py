@@ -70,7 +70,7 @@ class JoinSecret:
         if seen.cluster != cluster:
             raise SafetyRefused(
                 "kubernetes.other_cluster",
-                f"this volume belongs to cluster {cluster}, but the Secret {self.name} names cluster {seen.cluster}",
+                f"this volume belongs to cluster {cluster}, but Secret {self.name} refers to cluster {seen.cluster}",
                 hint="delete the volume claims of the cluster that you do not want, and correct the Secret",
             )
         return seen

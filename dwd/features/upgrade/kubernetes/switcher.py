@@ -40,7 +40,7 @@ class KubernetesSwitcher:
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         self._ordinal(node)
         image = (await self._stateful_set()).image(release)
-        async with _within(EXAMINE_SECONDS, f"{image} has not answered in pod {node.name} yet"):
+        async with _within(EXAMINE_SECONDS, f"{image} has not reported from pod {node.name} yet"):
             while True:
                 pod = await self._api.get(Resource.POD, node.name)
                 container = release_check.current(pod, image, self._clock.unix_ms())
@@ -55,7 +55,7 @@ class KubernetesSwitcher:
 
     async def switch(self, node: NodeRow, release: Release) -> None:
         ordinal = self._ordinal(node)
-        async with _within(SWITCH_SECONDS, f"the controller of the StatefulSet {self._name} does not keep up"):
+        async with _within(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
             while True:
                 with suppress(Conflict):
                     if await self._step(ordinal, release):
@@ -95,4 +95,4 @@ async def _within(seconds: float, otherwise: str) -> AsyncIterator[None]:
         async with asyncio.timeout(seconds):
             yield
     except TimeoutError:
-        raise Unavailable("kubernetes.slow", otherwise, hint="try again; `kubectl get events` may say why") from None
+        raise Unavailable("kubernetes.slow", otherwise, hint="check `kubectl get events`, then try again") from None

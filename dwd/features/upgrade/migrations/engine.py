@@ -81,7 +81,7 @@ class MigrationEngine:
         for _ in range(SURVEYS_MAX):
             with suppress(WrongShard):
                 return {group: await self.ledger(group) for group in self._groups(await self._topology())}
-        raise Unavailable("migration.shards_change", "a shard is being split or merged", hint="try again in a moment")
+        raise Unavailable("migration.shards_change", "a shard is being split or merged", hint="retry in a few seconds")
 
     async def survey(self) -> list[MigrationStatus]:
         """Returns how far each migration of groups is that this binary knows."""
@@ -115,8 +115,8 @@ class MigrationEngine:
         """Raises unless every node runs a binary with exactly these migrations, and the settings allow them."""
         topology = await self._topology()
         if (limit := VERSION_MAX.of(topology)) is not None and limit < self.newest:
-            message = f"the setting {VERSION_MAX.name} holds the cluster at version {limit}"
-            raise SafetyRefused("migration.held_back", message, hint=f"`dwctl settings unset {VERSION_MAX.name}`")
+            message = f"setting {VERSION_MAX.name} pins the cluster at version {limit}"
+            raise SafetyRefused("migration.held_back", message, hint=f"run `dwctl settings unset {VERSION_MAX.name}`")
         told = await self._told(topology)
         behind = [
             row.name
@@ -124,16 +124,19 @@ class MigrationEngine:
             if row.version_newest < self.newest or isinstance(one, VersionRefused) or _lacks(one, self.newest)
         ]
         if behind:
-            message = f"version {self.newest} is not known to {', '.join(behind)}"
-            hint = "`dwctl upgrade start` upgrades every node; of an open upgrade, `dwctl upgrade resume` does"
+            message = f"version {self.newest} is not supported by {', '.join(behind)}"
+            hint = (
+                "upgrade every node with `dwctl upgrade start`, or with `dwctl upgrade resume` if an upgrade is "
+                "in progress"
+            )
             raise SafetyRefused("migration.nodes_behind", message, hint=hint)
         for row, one in told.items():
             if isinstance(one, DwError):
                 hint = "start the node, or remove it from the cluster"
-                raise Unavailable("migration.node_silent", f"{row.name} does not say what it runs", hint=hint) from one
+                raise Unavailable("migration.node_silent", f"{row.name} did not report its version", hint=hint) from one
             for version, checksum in one.checksums.items():  # an upgrade that skips a series passes several
                 if version <= self.newest and checksum != self._known.checksum(version):
-                    raise checksum_changed(f"a migration of version {version}", f"that of {row.name}")
+                    raise checksum_changed(f"a migration of version {version}", f"the binary of {row.name}")
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         """Returns what going back to the version would do. Raises SafetyRefused where a migration bars that."""
@@ -141,13 +144,13 @@ class MigrationEngine:
         highest = max(ledger.version for ledger in ledgers)
         begun = [one.description for one in self._known.migrations if any(g.row(one.number) for g in ledgers)]
         begun = [one for one in (*begun, *self.offline) if version < one.version <= highest]
-        if final := [f"{one} cannot be taken back: {one.irreversible}" for one in begun if one.irreversible]:
+        if final := [f"{one} cannot be reverted: {one.irreversible}" for one in begun if one.irreversible]:
             hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
             raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(final), hint=hint)
         return (
-            f"lower the active version to {version}; what only later versions keep is lost",
+            f"lower the active version to {version}; data that only later versions store is lost",
             *map(_taking_back, reversed(begun)),
-            "cut the logs of all groups, for which every node has to be up",
+            "truncate the Raft logs of all groups, which requires every node to be up",
         )
 
     async def activate(self, job: RunningJob, *, by: str) -> None:
@@ -206,7 +209,9 @@ class MigrationEngine:
             if not moved and not topology.shard_map.reshardings:
                 return ever
             if not moved:
-                await job.report(blocker=f"shard {topology.shard_map.reshardings[0].parents[0]} is split or merged")
+                await job.report(
+                    blocker=f"shard {topology.shard_map.reshardings[0].parents[0]} is being split or merged"
+                )
                 await job.wait(LOOK_SECONDS)
 
     async def _cut_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
@@ -218,12 +223,12 @@ class MigrationEngine:
         topology = await self._topology()
         for row, told in (await self._told(topology)).items():
             if isinstance(told, VersionRefused):
-                return f"{row.name} has changed its release too early; switch it to that of the other nodes"
+                return f"{row.name} changed its release too early; switch it to the release of the other nodes"
             if isinstance(told, DwError):
-                return f"{row.name} does not answer, and has to go back as well"
+                return f"{row.name} is not responding, but must also be rolled back"
             if later := [one.group for one in told.groups if one.version > version]:
                 marks.clear()
-                return f"the replica of group {later[0]} on {row.name} has yet to go back"
+                return f"the replica of group {later[0]} on {row.name} is not rolled back yet"
         for group in self._groups(topology):
             if group not in marks:
                 with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
@@ -232,7 +237,7 @@ class MigrationEngine:
             try:
                 await self._nodes.cut_logs(row.node, marks)
             except DwError as error:
-                return f"{row.name} has yet to cut its logs: {error.message}"
+                return f"{row.name} has not truncated its logs yet: {error.message}"
         return ""
 
     async def _rehearse(self, group: GroupId, told: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
@@ -244,8 +249,8 @@ class MigrationEngine:
             if held.group == group
         ]
         if not holders:
-            message = f"no node that knows version {self.newest} has a replica of group {group}"
-            raise Unavailable("migration.no_replica", message, hint="try again once more nodes are upgraded")
+            message = f"no node that supports version {self.newest} has a replica of group {group}"
+            raise Unavailable("migration.no_replica", message, hint="retry after more nodes are upgraded")
         return await self._nodes.rehearse(min(holders)[1], group, self.newest)
 
     async def _sizes(self, migration: Migration, ledgers: Mapping[GroupId, Ledger]) -> dict[GroupId, int]:
@@ -293,8 +298,11 @@ def estimate(rows: int, rows_per_second: int) -> float:
 def _taking_back(migration: Description) -> str:
     """No daemon writes its settings file, and the earlier release does not load one that has the new names."""
     if Scope.CONFIGURATION in migration.scopes:
-        return f"leave {migration} to you: where `dwd migrate` has applied it, run that again once the version is down"
-    return f"take back {migration}"
+        return (
+            f"revert {migration} manually: on nodes where `dwd migrate` applied it, run that command again after "
+            "the version is lowered"
+        )
+    return f"revert {migration}"
 
 
 def _lacks(told: NodeVersions | DwError, version: int) -> bool:

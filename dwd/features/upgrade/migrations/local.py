@@ -60,7 +60,7 @@ class LocalMigrations:
         for group in self._host.groups():
             status = self._host.status(group)
             if group not in marks or status.failed is not None:
-                raise _not_yet(f"it holds a replica of group {group} that is broken, or about to go")
+                raise _not_yet(f"its replica of group {group} has failed or is about to be removed")
             if status.first > marks[group]:
                 continue
             if not status.witness:
@@ -70,7 +70,11 @@ class LocalMigrations:
 
     def _rehearse(self, group: GroupId, version: int, stop: threading.Event) -> DryRunResult:
         if not self._rehearsing.acquire(blocking=False):
-            raise Busy("migration.rehearsing", "this node rehearses migrations already", hint="try again after that")
+            raise Busy(
+                "migration.rehearsing",
+                "a migration dry run is already in progress on this node",
+                hint="retry after it finishes",
+            )
         copy = self._scratch / COPY
         try:
             self._files.make_directory(self._scratch)

@@ -71,16 +71,16 @@ class MigrationHistory:
             if row.number not in checksums and row.scope != Scope.CONFIGURATION:
                 raise VersionRefused(
                     "migration.unknown",
-                    f"dwd {row.release} applied {what} to {row.target}, and dwd {VERSION} does not know it",
-                    hint=f"run dwd {row.release}; after a rollback, its `dwd migrate` takes the migration back",
+                    f"dwd {row.release} applied {what} to {row.target}, but dwd {VERSION} does not support it",
+                    hint=f"run dwd {row.release}; after a rollback, run its `dwd migrate` to revert the migration",
                 )
 
     def _read(self, path: Path) -> Applied:
         try:
             return from_json(Applied, self._files.read(path))
         except Corrupt as error:
-            hint = "remove that file: each store tells its own format"
-            raise Corrupt("migration.ledger_damaged", f"{path} cannot be read", hint=hint) from error
+            hint = "remove that file; each store records its own format"
+            raise Corrupt("migration.ledger_damaged", f"cannot read {path}", hint=hint) from error
 
     def _path(self, number: int, target: str) -> Path:
         return self._directory / f"{number}-{hashlib.sha256(target.encode()).hexdigest()[:16]}.json"

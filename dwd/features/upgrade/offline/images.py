@@ -72,7 +72,7 @@ class Images:
     def _copy(self, source: BinaryIO, target: BinaryIO) -> None:
         size = os.fstat(source.fileno()).st_size
         if size > self._left:
-            message = f"{source.name} has {format_bytes(size)}, too much to copy where blocks cannot be shared"
+            message = f"{source.name} ({format_bytes(size)}) is too large to copy on a file system without reflinks"
             raise NoSpace(TOO_LARGE, message)
         self._left -= size
         portable.copy(source.fileno(), target.fileno(), size)
@@ -92,7 +92,7 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
-                raise Busy("image.in_use", "another trial or dry run is under way", hint="try again") from error
+                raise Busy("image.in_use", "another trial or dry run is in progress", hint="try again") from error
             taken = directory / _TAKEN
             shutil.rmtree(taken, ignore_errors=True)
             taken.mkdir()

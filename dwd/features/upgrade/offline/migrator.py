@@ -45,7 +45,7 @@ BATCH_ROWS = 10_000
 SPACE_LEFT_BYTES = 64 * MIB
 """What a copy must leave free when it is begun."""
 _SIDE_FILES = ("-wal", "-shm", "-journal")
-_UNHARMED = "the store is as it was, and the daemon runs on it"
+_UNHARMED = "the store is unchanged and the daemon can still use it"
 
 
 class Direction(StrEnum):
@@ -124,7 +124,9 @@ class Migrator:
         try:
             text = decode(content := self.files.read(path))
         except OSError as error:
-            raise InvalidArgument("config.invalid", f"{path}: {error.strerror}", hint="`dwd check-config`") from error
+            raise InvalidArgument(
+                "config.invalid", f"{path}: {error.strerror}", hint="run `dwd check-config`"
+            ) from error
         steps = [(one, Direction.BACKWARD) for one in reversed(renamings) if one.version > version]
         steps += [(one, Direction.FORWARD) for one in renamings if one.version <= version or dry_run]
         runs = list[Run]()
@@ -171,7 +173,7 @@ class Migrator:
         forward, began = run.direction is Direction.FORWARD, self.clock.monotonic()
         way = migration.forward if forward else migration.backward
         if isinstance(way, str):
-            message = f"{run.migration} cannot be taken back: {way}"
+            message = f"{run.migration} cannot be reverted: {way}"
             raise SafetyRefused("migration.irreversible", message, hint=f"keep dwd {THIS.series} on this node")
         copy = WorkingCopy(run.target, self.files, self.vfs)
         on_device = migration.scope is Scope.DEVICE_INDEX
@@ -233,7 +235,7 @@ class WorkingCopy:
                         copy.execute(statement)  # nosemgrep: sql-from-values - declared as a literal
                     # nosemgrep: sql-from-values - declared as a literal
                     if copy.execute(way.verify).fetchall():
-                        message = f"{migration} left {self._store} with rows that fail its verification"
+                        message = f"verification of {self._store} failed after {migration}"
                         raise Corrupt("migration.unverified", message, hint=_UNHARMED)
                     copy.execute("DROP TABLE migrating")
                     copy.pragma("user_version", to_format)
@@ -244,8 +246,8 @@ class WorkingCopy:
         with _translated(f"measuring {self._store}"):
             needed, free = self._store.stat().st_size + SPACE_LEFT_BYTES, self._files.free_bytes(self._store.parent)[0]
         if free < needed:
-            message = f"migrating {self._store} needs {format_bytes(needed)}, and {format_bytes(free)} are free"
-            raise NoSpace("migration.no_space", message, hint=f"make room; {_UNHARMED}")
+            message = f"migrating {self._store} needs {format_bytes(needed)}, but only {format_bytes(free)} is free"
+            raise NoSpace("migration.no_space", message, hint=f"free up space; {_UNHARMED}")
 
     def publish(self) -> None:
         # A write-ahead log that was left beside the store would be replayed into the copy.
@@ -320,7 +322,9 @@ def _translated(doing: str) -> Iterator[None]:
     try:
         yield
     except apsw.FullError as error:
-        raise NoSpace("migration.no_space", f"no space left while {doing}", hint=f"make room; {_UNHARMED}") from error
+        raise NoSpace(
+            "migration.no_space", f"no space left while {doing}", hint=f"free up space; {_UNHARMED}"
+        ) from error
     except (apsw.Error, OSError) as error:
         damaged = isinstance(error, apsw.CorruptError | apsw.NotADBError)
         kind: type[DwError] = Corrupt if damaged else StorageFailed

@@ -44,7 +44,11 @@ def _rename(text: str, former: str, new: str) -> str:
     for one in reversed([one for one in found if _is_key(text, one, former)]):
         text = text[: one.start()] + new_word + text[one.end() :]
     if _parsed(text) != expected:
-        raise InvalidArgument("config.not_renamed", f"{former} cannot be found as it is written", hint=f"write {new}")
+        raise InvalidArgument(
+            "config.not_renamed",
+            f"cannot rename {former} automatically because of how it is written",
+            hint=f"rename it to {new} manually",
+        )
     return text
 
 
@@ -59,4 +63,6 @@ def _parsed(text: str) -> dict[str, Any]:
     try:
         return parse_toml(text)
     except ValueError as error:
-        raise InvalidArgument("config.invalid", f"the file is not TOML: {error}", hint="`dwd check-config`") from error
+        raise InvalidArgument(
+            "config.invalid", f"the file is not valid TOML: {error}", hint="run `dwd check-config`"
+        ) from error

@@ -92,7 +92,9 @@ class RegionAgent:
     async def allow(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
         """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
         if unknown := [one for one in waivable if one not in WAIVABLE]:
-            raise bad_arguments(f"{unknown[0][:40]!r} cannot be waived", f"these can: {', '.join(sorted(WAIVABLE))}")
+            raise bad_arguments(
+                f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"
+            )
         release, _ = str(Release.parse(target)), self._own()
         return await self._change(
             lambda old: replace(old, target=release, by=by, waivable=tuple(sorted(set(waivable))))
@@ -110,14 +112,15 @@ class RegionAgent:
         others = federation.others()
         found = list(zip(others, await asyncio.gather(*map(self._series_of, others)), strict=True))
         if faults := [
-            f"region {region.name} is at {series}, and cannot work with {target}"
+            f"region {region.name} is at {series}, which is not compatible with {target}"
             for region, series in found
             if series and skips_a_series(Release.parse(f"{series}.0"), target)
         ]:
-            return failed(Check.VERSIONS, faults, f"bring that region to {self._series().name} first, and finalise it")
+            return failed(Check.VERSIONS, faults, f"upgrade that region to {self._series().name} and finalize it first")
         if silent := [region.name for region, series in found if not series]:
             hint = (
-                f"no answer from region {first_few(silent)}: it must run {self._series().name} or later when it returns"
+                f"no response from region {first_few(silent)}: it must run {self._series().name} or later "
+                "when it returns"
             )
             return replace(versions, hint=hint)
         return versions
@@ -142,7 +145,7 @@ class RegionAgent:
             return RegionPlan(upgraded=True)
         claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
         if phase is not None:
-            return RegionPlan(warnings=(f"its upgrade has begun, and its phase is {phase.value!r}",))
+            return RegionPlan(warnings=(f"its upgrade has already started and is in phase {phase.value!r}",))
         claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
         try:
             plan, _ = await self._jobs.plan(ROLL, arguments, force=False)
@@ -221,7 +224,9 @@ class RegionAgent:
 
     def _own(self) -> Region:
         if (federation := self._federation()) is None:
-            raise NotFound("federation.none", "this cluster is no region", hint="use `dwctl upgrade start`")
+            raise NotFound(
+                "federation.none", "this cluster is not part of a federation", hint="use `dwctl upgrade start`"
+            )
         return federation.own
 
 

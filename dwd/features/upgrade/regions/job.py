@@ -72,7 +72,7 @@ class RegionsKind:
         spec = parse_rollout_spec(arguments)
         for row in self._failover.meta.view.live_jobs():
             if row.kind == REGIONS:
-                message = f"{row.asked_by} has started an upgrade of regions, as {job_name(row.job)}"
+                message = f"{row.asked_by} has already started a multi-region upgrade ({job_name(row.job)})"
                 raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade regions status`")
         return await plan_rollout(spec, self._agent, self._failover, force=force)
 
@@ -89,7 +89,7 @@ class RegionsKind:
         trip = self._trip(job)
         await trip.end("")
         upgraded = ", ".join(trip.regions)
-        job.conclude(f"upgraded to {trip.target}: {upgraded}; each region is finalised by itself")
+        job.conclude(f"upgraded to {trip.target}: {upgraded}; each region is finalized separately")
 
     async def cancelled(self, job: RunningJob) -> None:
         await self._trip(job).end("the job was cancelled")
@@ -148,14 +148,14 @@ class _RolloutRun:
                 return await self._begin(leg, progress)
             case RegionStage.LEAVING:
                 if progress.held_ms < 1000 * min(self._spec.hold_seconds, LEAVE_SECONDS_MAX):
-                    return f"the clients of {leg.region} are leaving"
+                    return f"the clients of {leg.region} are moving to other regions"
                 return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
             case RegionStage.UPGRADING:
                 return await self._upgrade(leg, progress)
             case RegionStage.RETURNING:
                 return await self._climb(leg, progress)
             case RegionStage.DONE | RegionStage.FAILED:
-                raise Conflict("upgrade.region_failed", leg.reason, hint="start the upgrade of regions anew")
+                raise Conflict("upgrade.region_failed", leg.reason, hint="start the multi-region upgrade again")
             case _:
                 assert_never(leg.stage)
 
@@ -175,9 +175,9 @@ class _RolloutRun:
     async def _why_clients_stay(self, name: str) -> str:
         region, others = await self._with_takers(name)
         if not others:
-            return f"no other region can take the clients of {name}; see `dwctl region health`"
+            return f"no other region can serve the clients of {name}; see `dwctl region health`"
         if all([await self._is_anothers(other) for other in others]):
-            return f"another upgrade has claimed all regions that could take the clients of {name}"
+            return f"another upgrade has claimed all regions that could serve the clients of {name}"
         return await self._lag(region, others)
 
     async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
@@ -227,7 +227,9 @@ class _RolloutRun:
         found = await self._failover.gate.standing(
             charter, source, *targets, without_parked=True, without_accounts=True
         )
-        return f"{source.name} has yet to deliver {lacking(found)}" if found.arrears.age_ms > CLOSE_BEHIND_MS else ""
+        return (
+            f"{source.name} still has to replicate {lacking(found)}" if found.arrears.age_ms > CLOSE_BEHIND_MS else ""
+        )
 
     async def _with_takers(self, name: str) -> tuple[Region, list[Region]]:
         matrix = await self._failover.matrix()
@@ -264,7 +266,7 @@ class _RolloutRun:
 
 def _rolling(name: str, progress: RegionProgress) -> str:
     if progress.phase == Phase.STOPPED:
-        return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back there"
+        return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back in that region"
     return f"the upgrade of {name}: {progress.phase or 'starting'}"
 
 
@@ -284,13 +286,16 @@ async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: Failover
     ]
     legs = tuple(one.leg for one in turns if one.leg is not None)
     if not legs:
-        message = f"these regions run {spec.target} already"
-        raise SafetyRefused(NOTHING_TO_DO, message, hint="see `dwctl upgrade status` in each")
+        message = f"these regions already run {spec.target}"
+        raise SafetyRefused(NOTHING_TO_DO, message, hint="see `dwctl upgrade status` in each region")
     lines = [one.line for one in turns]
     if not all(leg.in_place for leg in legs):
         ladder, gates = "-".join(map(str, RAMP_WEIGHTS)), ", ".join(map(str, spec.gates))
-        lines.append(f"clients come back by {ladder} %, each held for {format_duration(spec.hold_seconds)} on the SLOs")
-        lines.append(f"these weights wait for an approval: {gates} %" if gates else "no weight waits for an approval")
+        lines.append(
+            f"traffic returns in steps of {ladder} %; each step is checked against the SLOs for "
+            f"{format_duration(spec.hold_seconds)}"
+        )
+        lines.append(f"these weights require approval: {gates} %" if gates else "no weight requires approval")
     return JobPlan(
         steps=(CLAIM, *(f"region {leg.region}" for leg in legs)),
         lines=tuple(lines),
@@ -308,8 +313,8 @@ def region_errors(region: Region) -> Iterator[None]:
         if error.code == UNKNOWN_METHOD:
             raise SafetyRefused(
                 TOO_OLD,
-                f"no node at the endpoints of region {region.name} knows upgrades",
-                hint="switch one of them by hand: `dwd slot activate RELEASE`",
+                f"no node at the endpoints of region {region.name} supports managed upgrades",
+                hint="switch one of them manually with `dwd slot activate RELEASE`",
             ) from error
         if region.name not in error.message.split():
             error.message = f"in region {region.name}: {error.message}"
@@ -324,24 +329,24 @@ async def _turn(
         with region_errors(region):
             plan = await agent.ask(region, PlanRegion(arguments=spec.roll))
     except (Unavailable, DeadlineExceeded) as error:
-        hint = "bring it back, or name the others with --region and upgrade it later"
+        hint = "restore access to the region, or select the others with --region and upgrade it later"
         raise SafetyRefused("upgrade.region_unreachable", error.message, hint=hint) from error
     if plan.upgraded:
-        return _Turn(leg=None, line=f"{name} runs {spec.target} already")
+        return _Turn(leg=None, line=f"{name} already runs {spec.target}")
     warnings = [f"{name}: {warning}" for warning in plan.warnings]
     if has_clients(region):
         others = takers(matrix, region)
         if not (danger := await _why_clients_stay(region, others, failover, matrix)):
-            line = f"{name} sends its clients to the other regions, and is upgraded to {spec.target}"
+            line = f"{name} redirects its clients to the other regions and is upgraded to {spec.target}"
             return _Turn(leg=RegionStep(region=name), line=line, warnings=warnings)
-        danger += f", so {name} keeps its clients while it is upgraded"
+        danger += f", so {name} keeps serving its clients during the upgrade"
         warnings.append(overridden("upgrade.no_stand_in", danger, "see `dwctl region health`", force=force))
-    line = f"{name} is upgraded to {spec.target} with its weight as it is"
+    line = f"{name} is upgraded to {spec.target} without changing its weight"
     return _Turn(leg=RegionStep(region=name, in_place=True), line=line, warnings=warnings)
 
 
 async def _why_clients_stay(region: Region, others: Sequence[Region], failover: FailoverContext, matrix: Matrix) -> str:
     if not others:
-        return "no other region can take its clients"
+        return "no other region can serve its clients"
     found = await failover.gate.standing(matrix.federation.charter, region, *others, without_accounts=True)
-    return f"no other region holds the buckets {first_few(found.stranded)}" if found.stranded else ""
+    return f"no other region stores the buckets {first_few(found.stranded)}" if found.stranded else ""

@@ -57,8 +57,8 @@ class RolloutStore:
     ) -> RegionalRollout:
         async def attempt() -> RegionalRollout:
             if (kept := await self._records.find(numbered(job))) is None:
-                hint = "ask the region in which it was started"
-                raise NotFound("upgrade.no_itinerary", "no upgrade of regions was started here", hint=hint)
+                hint = "run the command in the region where the upgrade was started"
+                raise NotFound("upgrade.no_itinerary", "no multi-region upgrade was started in this region", hint=hint)
             if (new := change(kept.value)) != kept.value:
                 event = _event(kept, new.leg(region))
                 await self._records.put(kept.name, new, expected=kept.revision, event=event, fence=fence)
@@ -70,9 +70,13 @@ class RolloutStore:
 def _event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
     old, by = before.value.leg(leg.region), ""
     if leg.awaits:
-        kind, text = "held", f"waits for an approval of {leg.awaits} %{leg.reason and ': '}{leg.reason}"
+        kind, text = "held", f"is waiting for approval of {leg.awaits} %{leg.reason and ': '}{leg.reason}"
     elif len(leg.approvals) > len(old.approvals):
-        kind, text, by = "approved", f"may get {leg.approvals[-1].percent} % of its clients", leg.approvals[-1].by
+        kind, text, by = (
+            "approved",
+            f"is approved to receive {leg.approvals[-1].percent} % of its traffic",
+            leg.approvals[-1].by,
+        )
     else:
         kind, text = _told(leg, before.value.target)
     return RecordEvent(
@@ -89,12 +93,12 @@ def _told(leg: RegionStep, target: str) -> tuple[str, str]:
     """Returns the suffixes of the event's kind and of its text."""
     match leg.stage:
         case RegionStage.WAITING | RegionStage.LEAVING | RegionStage.RETURNING:
-            return "shifted", f"gets {leg.percent} % of its clients"
+            return "shifted", f"receives {leg.percent} % of its traffic"
         case RegionStage.UPGRADING:
             return "rolling", f"is being upgraded to {target}"
         case RegionStage.DONE:
             return "done", f"runs {target}"
         case RegionStage.FAILED:
-            return "failed", f"has left the upgrade to {target}: {leg.reason}"
+            return "failed", f"dropped out of the upgrade to {target}: {leg.reason}"
         case _:
             assert_never(leg.stage)

@@ -37,6 +37,6 @@ async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], 
         name, release = min((one.name, one.version) for one in too_old)
         raise VersionRefused(
             "release.skipped",
-            f"node {name} runs dwd {release}, and dwd {THIS} cannot run beside it",
+            f"node {name} runs dwd {release}, and dwd {THIS} cannot run alongside it",
             hint=f"run dwd {release} here and upgrade one series at a time, or stop every node before you start {THIS}",
         )

@@ -30,7 +30,7 @@ class GrpcVitals:
         ]
         held: list[tuple[str, admin_pb2.Certificate | admin_pb2.Authority]] = [
             *((one.name, one.certificate) for one in told.nodes if one.certificate.ends_unix_ms),
-            *(("the authority", one) for one in told.authorities if one.state == "signing"),
+            *(("the CA", one) for one in told.authorities if one.state == "signing"),
         ]
         return daemons, [
             Credential(holder=name, seconds_left=(one.ends_unix_ms - told.now_unix_ms) / 1000, alarmed=bool(one.alarm))

@@ -30,7 +30,7 @@ from dwd.runtime.system_errors import translated
 MANIFEST = "manifest.json"
 SIGNATURE = "manifest.sig"
 MANIFEST_BYTES_MAX = MIB
-ANEW = "fetch the artefact anew"
+ANEW = "download the artifact again"
 
 
 def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> Manifest:
@@ -60,16 +60,16 @@ def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> 
 
 
 def _release_among(paths: Sequence[Path]) -> Release:
-    hint = "give one wheel of dwd, and one of each dependency"
+    hint = "pass one dwd wheel and one wheel for each dependency"
     if missing := [path for path in paths if not portable.is_file(path)]:
-        raise InvalidArgument("slot.bad_wheels", f"there is no {missing[0]}", hint=hint)
+        raise InvalidArgument("slot.bad_wheels", f"{missing[0]} not found", hint=hint)
     try:
         versions = dict(parse_wheel_filename(path.name)[:2] for path in paths)
     except InvalidWheelFilename as error:
         raise InvalidArgument("slot.bad_wheels", str(error), hint=hint) from error
     own = [version for name, version in versions.items() if name == "dwd"]
     if not own or not len(versions) == len(paths) <= WHEELS_MAX:
-        raise InvalidArgument("slot.bad_wheels", "the wheel of dwd is missing, or a package comes twice", hint=hint)
+        raise InvalidArgument("slot.bad_wheels", "the dwd wheel is missing, or a package is listed twice", hint=hint)
     return Release.parse(str(own[0]))
 
 
@@ -86,7 +86,9 @@ class Artefact:
         self._archive = archive
         # Python unpacks some methods without a bound, and nothing is verified yet.
         if any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
-            raise Corrupt("slot.damaged", "the artefact is compressed, so `dwd slot pack` did not make it", hint=ANEW)
+            raise Corrupt(
+                "slot.damaged", "the artifact is compressed, so it was not created by `dwd slot pack`", hint=ANEW
+            )
         with _reading(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
             encoded, signed = manifest.read(MANIFEST_BYTES_MAX), signature.read(MANIFEST_BYTES_MAX)
         self.manifest, self.signer = verified(encoded, signed, trusted)
@@ -96,7 +98,9 @@ class Artefact:
     def open(cls, path: Path, trusted: Mapping[str, bytes]) -> Iterator[Artefact]:
         """Raises NotFound, Corrupt, and whatever `verified` raises."""
         if not portable.is_file(path):
-            raise NotFound("slot.no_artefact", f"there is no file {path}", hint="name a file that `dwd slot pack` made")
+            raise NotFound(
+                "slot.no_artefact", f"file {path} not found", hint="specify a file created by `dwd slot pack`"
+            )
         with _reading():
             archive = zipfile.ZipFile(path)
         with archive:
@@ -110,7 +114,7 @@ class Artefact:
                 digest.update(piece)
                 out.write(piece)
         if digest.hexdigest() != wheel.sha256:
-            raise Corrupt("slot.bad_hash", f"{wheel.name} is not the wheel that was signed", hint=ANEW)
+            raise Corrupt("slot.bad_hash", f"{wheel.name} does not match its signed checksum", hint=ANEW)
 
     def _pieces(self, wheel: Wheel) -> Iterator[bytes]:
         """Reads at most one byte more than was signed."""
@@ -126,4 +130,4 @@ def _reading() -> Iterator[None]:
     try:
         yield
     except (zipfile.BadZipFile, KeyError, OverflowError, EOFError, OSError, RuntimeError, ValueError) as error:
-        raise Corrupt("slot.damaged", f"the artefact cannot be read: {error}", hint=ANEW) from error
+        raise Corrupt("slot.damaged", f"cannot read the artifact: {error}", hint=ANEW) from error

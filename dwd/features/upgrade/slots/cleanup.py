@@ -23,10 +23,10 @@ def remove(
 ) -> None:
     """Removes one slot. Raises SafetyRefused, and whatever `ReleaseDirectory.remove` raises."""
     if activation is not None and activation.release == str(release):
-        raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another one first")
+        raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another release first")
     if release == rollback_target(activation) and not force:
-        hint = "once the upgrade is finalised, give --force"
-        raise SafetyRefused("slot.way_back", f"a rollback needs {release}", hint=hint)
+        hint = "pass --force after the upgrade is finalized"
+        raise SafetyRefused("slot.way_back", f"{release} is needed for a rollback", hint=hint)
     release_dir.remove(release)
 
 

@@ -39,7 +39,7 @@ def require_fit(wheel_names: Iterable[str]) -> None:
             raise VersionRefused(
                 "slot.wrong_platform",
                 f"{name} does not run on Python {platform.python_version()} for {platform.machine()}",
-                hint="take the artefact that was packed for this platform",
+                hint="use the artifact packed for this platform",
             )
 
 
@@ -48,8 +48,8 @@ def require_own(environment: Path) -> None:
     if portable.exists(environment) and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
         raise SafetyRefused(
             "slot.foreign",
-            f"{environment} belongs to user {owner}, who could change what runs from it",
-            hint="install the release anew as root, and name that environment",
+            f"{environment} is owned by user {owner}, who could modify its code",
+            hint="install the release again as root, and specify that environment",
         )
 
 
@@ -58,8 +58,8 @@ def libraries_of(environment: Path) -> Path:
     require_own(environment)
     found = environment.resolve() / _PACKAGES
     if not portable.is_dir(found):
-        hint = "name a virtual environment of the same Python"
-        raise InvalidArgument("slot.no_libraries", f"there is no {found}", hint=hint)
+        hint = "specify a virtual environment with the same Python version"
+        raise InvalidArgument("slot.no_libraries", f"{found} not found", hint=hint)
     return found
 
 
@@ -92,14 +92,16 @@ def unpack(wheel: Path, root: Path) -> None:
                 if entry.external_attr >> 16 & 0o100:
                     target.chmod(0o755)
     except zipfile.BadZipFile as error:
-        raise Corrupt("slot.bad_wheel", f"{wheel.name} is no wheel: {error}", hint="pack the artefact anew") from error
+        raise Corrupt(
+            "slot.bad_wheel", f"{wheel.name} is not a valid wheel: {error}", hint="pack the artifact again"
+        ) from error
 
 
 def _place(name: str) -> PurePosixPath | None:
     """Returns where an entry of a wheel goes among the packages, or None for one that is left out."""
     path = PurePosixPath(name)
     if path.is_absolute() or ".." in path.parts or not path.parts:
-        raise zipfile.BadZipFile(f"{name!r} lies outside it")
+        raise zipfile.BadZipFile(f"{name!r} points outside the wheel")
     if not path.parts[0].endswith(".data"):
         return path
     return PurePosixPath(*path.parts[2:]) if path.parts[1:2] in {("purelib",), ("platlib",)} else None
@@ -115,7 +117,9 @@ def finish(root: Path, home: Path, release: Release, libraries: Path | None) -> 
     # The daemon may not write here, and would compile at every start. Some libraries hold files that do not compile.
     _python(root, ["-m", "compileall", "-qq", str(root / _PACKAGES)], COMPILE_SECONDS)
     if (told := release_of(root)) != release:
-        raise InvalidArgument("slot.broken", f"the wheel of {release} holds {told}", hint="pack the artefact anew")
+        raise InvalidArgument(
+            "slot.broken", f"the wheel of {release} contains release {told}", hint="pack the artifact again"
+        )
 
 
 def _own_distribution(searched: Sequence[Path]) -> importlib.metadata.Distribution:
@@ -127,8 +131,8 @@ def _own_distribution(searched: Sequence[Path]) -> importlib.metadata.Distributi
         wanted = waiting.pop()
         one = present.get(canonicalize_name(wanted.name))
         if one is None or not wanted.specifier.contains(one.version, prereleases=True):
-            hint = "pack the wheels of all dependencies, or lend them with --libraries"
-            raise InvalidArgument("slot.incomplete", f"the release needs {wanted}, which is not there", hint=hint)
+            hint = "pack the wheels of all dependencies, or use installed ones with --libraries"
+            raise InvalidArgument("slot.incomplete", f"the release requires {wanted}, which is missing", hint=hint)
         if one.name not in seen:
             seen.add(one.name)
             needs = map(Requirement, one.requires or ())
@@ -141,7 +145,9 @@ def release_of(root: Path) -> Release:
     done = _python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
     if done.returncode != 0:
         said = done.stderr.strip()[-SAID_CHARACTERS_MAX:]
-        raise InvalidArgument("slot.broken", f"dwd does not run in {root}: {said}", hint="take another build of it")
+        raise InvalidArgument(
+            "slot.broken", f"cannot run dwd in {root}: {said}", hint="use another build of the release"
+        )
     return Release.parse(done.stdout.strip().removeprefix("dwd "))
 
 
@@ -150,5 +156,5 @@ def _python(root: Path, arguments: Sequence[str], seconds: float) -> subprocess.
     try:
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=seconds)  # noqa: S603
     except (OSError, subprocess.TimeoutExpired) as error:
-        hint = "a slot is a virtual environment with dwd in it"
-        raise InvalidArgument("slot.broken", f"Python does not run in {root}: {error}", hint=hint) from error
+        hint = "use a virtual environment with dwd installed"
+        raise InvalidArgument("slot.broken", f"cannot run Python in {root}: {error}", hint=hint) from error

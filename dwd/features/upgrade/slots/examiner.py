@@ -77,9 +77,9 @@ class Examiner:
         except _NoAnswer as error:
             faults = [str(error)]
         except TimeoutError:
-            faults = [f"{release} did not answer within {self._seconds:g} s"]
+            faults = [f"{release} did not respond within {self._seconds:g} s"]
         except (OSError, KeyError, TypeError, ValueError) as error:
-            faults = [f"{release} cannot be asked: {error!r}"]
+            faults = [f"cannot check {release}: {error!r}"]
         faults = [*map(str, self._own_faults()), *faults]
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 

@@ -114,6 +114,6 @@ def _sync_file_system(path: Path) -> None:
 def _taken(slot: Slot) -> AlreadyExists:
     return AlreadyExists(
         "slot.exists",
-        f"{slot.path} holds another build of {slot.release}",
-        hint=f"remove it first: dwd slot remove {slot.release}",
+        f"{slot.path} contains another build of {slot.release}",
+        hint=f"remove it first with `dwd slot remove {slot.release}`",
     )

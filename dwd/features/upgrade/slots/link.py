@@ -41,13 +41,13 @@ class ActiveLink:
         except FileNotFoundError:
             return None
         except PermissionError as error:
-            hint = "run it as root or as the daemon's user"
+            hint = "run the command as root or as the daemon's user"
             raise PermissionDenied("slot.not_owner", f"cannot read {self._link}", hint=hint) from error
         except OSError as error:
             raise translated(error, f"reading {self._link}") from error
         except InvalidArgument as error:
-            hint = "delete it, then `dwd slot activate RELEASE`"
-            raise Corrupt("slot.bad_link", f"{self._link} leads to no slot", hint=hint) from error
+            hint = "delete the link, then run `dwd slot activate RELEASE`"
+            raise Corrupt("slot.bad_link", f"{self._link} does not point to a slot", hint=hint) from error
         try:
             activation = from_json(ActivationRecord, (self._directory / f"{release}.json").read_bytes())
         except (OSError, Corrupt):
@@ -76,8 +76,8 @@ class ActiveLink:
                 lock.touch(mode=PRIVATE)
                 held.enter_context(locked(lock, fcntl.LOCK_EX))
             except BlockingIOError as error:
-                hint = "one supervisor a node: stop the other"
-                raise Conflict("slot.supervised", "a supervisor runs this node already", hint=hint) from error
+                hint = "stop the other supervisor; a node can have only one"
+                raise Conflict("slot.supervised", "a supervisor is already running for this node", hint=hint) from error
             except OSError as error:
                 raise translated(error, f"locking {lock}") from error
             yield

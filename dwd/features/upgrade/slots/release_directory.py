@@ -83,8 +83,8 @@ class ReleaseDirectory:
         if release not in (installed := self.releases()):
             raise NotFound(
                 "slot.not_installed",
-                f"{release} is not installed in {self.root}, which holds {', '.join(map(str, installed)) or 'no slot'}",
-                hint="on that node: dwd slot install ARTEFACT",
+                f"{release} is not installed in {self.root} (installed: {', '.join(map(str, installed)) or 'none'})",
+                hint="run `dwd slot install ARTEFACT` on that node",
             )
         return self.place(release)
 
@@ -97,8 +97,11 @@ class ReleaseDirectory:
             if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) or found.st_uid not in {0, os.geteuid()}:
                 raise SafetyRefused(
                     "slot.keys_exposed",
-                    f"another user can change {path}, and so decide what is trusted",
-                    hint=f"see that only your keys are in {folder}; then chown root and chmod go-w {shell_word(path)}",
+                    f"another user can modify {path}, which controls the trusted keys",
+                    hint=(
+                        f"check that {folder} contains only your keys; then chown root and chmod go-w "
+                        f"{shell_word(path)}"
+                    ),
                 )
         return {path.stem: _public_key(path) for path in paths}
 
@@ -109,7 +112,11 @@ class ReleaseDirectory:
             if portable.exists(target):
                 if _public_key(target) == key:
                     return False
-                raise AlreadyExists("slot.key_exists", f"{target} is another key", hint="give the file another name")
+                raise AlreadyExists(
+                    "slot.key_exists",
+                    f"{target} already exists and contains a different key",
+                    hint="rename the key file",
+                )
             OsFiles().make_directory(target.parent)
             write_private(target, key.hex().encode() + b"\n", mode=0o644)
         return True
@@ -123,7 +130,7 @@ class ReleaseDirectory:
                 held.enter_context(locked(slot.path, fcntl.LOCK_EX))
             except BlockingIOError as error:
                 hint = "switch to another release, or restart the supervisor if it runs from this slot"
-                raise SafetyRefused("slot.in_use", f"a process runs from {slot.path}", hint=hint) from error
+                raise SafetyRefused("slot.in_use", f"a process is running from {slot.path}", hint=hint) from error
             self.sweep(".old-*")
             slot.path.rename(self.root / f".old-{release}")
             OsFiles().sync_directory(self.root)
@@ -134,7 +141,7 @@ class ReleaseDirectory:
             origin = self.place(other).origin()
             if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
                 hint = f"remove {other} first"
-                raise SafetyRefused("slot.in_use", f"{other} borrows the libraries of {lender.release}", hint=hint)
+                raise SafetyRefused("slot.in_use", f"{other} uses the libraries of {lender.release}", hint=hint)
 
     def sweep(self, pattern: str) -> None:
         """Deletes what unfinished changes left. Call it inside `changing`."""
@@ -158,9 +165,13 @@ class ReleaseDirectory:
             with locked(self.root / ".lock", fcntl.LOCK_EX):
                 yield
         except BlockingIOError as error:
-            raise Busy("slot.locked", f"another command changes {self.root}", hint="wait for it") from error
+            raise Busy(
+                "slot.locked", f"another command is modifying {self.root}", hint="wait for it to finish"
+            ) from error
         except PermissionError as error:
-            raise PermissionDenied("slot.not_root", f"cannot write {error.filename}", hint="run it as root") from error
+            raise PermissionDenied(
+                "slot.not_root", f"cannot write {error.filename}", hint="run the command as root"
+            ) from error
         except OSError as error:
             raise translated(error, f"changing {self.root}") from error
         finally:
@@ -191,11 +202,11 @@ def in_use(environment: Path) -> Iterator[None]:
 
 
 def _public_key(path: Path) -> bytes:
-    hint = "`dwd slot keygen FILE` writes the public key to FILE.pub"
+    hint = "pass the FILE.pub created by `dwd slot keygen FILE`"
     try:
         text = read_keys(path).strip()
     except OSError as error:
         raise InvalidArgument("slot.bad_key", f"cannot read {path}: {error.strerror}", hint=hint) from error
     if _PUBLIC_KEY.fullmatch(text) is None:
-        raise InvalidArgument("slot.bad_key", f"{path} is no public key", hint=hint)
+        raise InvalidArgument("slot.bad_key", f"{path} is not a valid public key", hint=hint)
     return bytes.fromhex(text.decode())

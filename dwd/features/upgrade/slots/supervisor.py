@@ -160,20 +160,20 @@ class Supervisor:
                 if await successor.start(arguments, watchdog_seconds=patience.watchdog_seconds):
                     return ""
         except TimeoutError:
-            return f"no sign within {patience.ready_seconds:g} s"
+            return f"no response within {patience.ready_seconds:g} s"
         except OSError as error:
             return str(error)
         return described_end(successor.exit_code or 0)
 
     def _count_failed_load(self, how: str) -> None:
-        _log.error("daemon cannot load", release=self._activation.release, how=how)
+        _log.error("daemon failed to load", release=self._activation.release, how=how)
         if self._activation.standing is ActivationStatus.PROBATION:
-            self._note(stints.given_up(self._activation, f"could not load: {how}"))
+            self._note(stints.given_up(self._activation, f"failed to load: {how}"))
         else:
             self._pause(how)
 
     async def _count_crash(self, daemon: DaemonProcess, how: str) -> None:
-        _log.error("daemon ended unasked", release=self._activation.release, how=how)
+        _log.error("daemon exited unexpectedly", release=self._activation.release, how=how)
         if self._clock.monotonic() - daemon.began_at >= STEADY_SECONDS:
             self._pause_seconds = 0.0
         self._pause(how)
@@ -182,7 +182,7 @@ class Supervisor:
     def _pause(self, how: str) -> None:
         self._pause_seconds = stints.longer_pause(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
-        self._tell(f"{self._activation.release} ended with {how}; the next start is in {self._pause_seconds:g} s")
+        self._tell(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
         self._note(stints.crashed(self._activation, how))
 
     def _judge_start(self, daemon: DaemonProcess) -> float | None:
@@ -198,7 +198,7 @@ class Supervisor:
         now, patience = self._clock.monotonic(), self._patience
         silent_at = daemon.heard_at + patience.watchdog_seconds if patience.watchdog_seconds else math.inf
         if now >= silent_at:
-            await self._count_crash(daemon, f"silence for {patience.watchdog_seconds:g} s")
+            await self._count_crash(daemon, f"no heartbeat for {patience.watchdog_seconds:g} s")
             return None
         self._tell(f"{daemon.slot.release}: {daemon.status}")
         self._note(stints.served(self._activation, now - ready_at, probation_seconds=patience.probation_seconds))
@@ -218,7 +218,7 @@ class Supervisor:
         if activation == self._activation:
             return
         if activation.release != self._activation.release:
-            _log.error("giving a release up", why=activation.went_back)
+            _log.error("rolling back a failed release", why=activation.went_back)
             activation = replace(activation, since_unix_ms=self._clock.unix_ms())
         self._take(activation)
         try:
@@ -235,4 +235,4 @@ class Supervisor:
 
 
 def _watch_failed(task: str, error: BaseException) -> None:
-    _log.error("cannot watch the daemon", task=task, exc_info=error)
+    _log.error("cannot monitor the daemon", task=task, exc_info=error)

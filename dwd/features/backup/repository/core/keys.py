@@ -73,7 +73,7 @@ def verified(public: bytes, path: str, stored: bytes) -> bytes:
     _ = body_of(path, stored)
     signed, signature = stored[:-SIGNATURE_BYTES], stored[-SIGNATURE_BYTES:]
     if not is_signed(public, signature, path.encode() + b"\0" + signed):
-        raise damaged(path, "does not have the repository's signature")
+        raise damaged(path, "is not signed with the repository's key")
     return signed
 
 

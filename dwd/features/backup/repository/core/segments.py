@@ -72,7 +72,9 @@ def control_folder(policy: str, hold: int) -> str:
 def hold_folder(policy: str, hold: int) -> str:
     """Returns the folder of all that was archived under a hold. Raises InvalidArgument."""
     if not re.fullmatch(_POLICY, policy):
-        raise InvalidArgument("repository.bad_policy", "the name of a policy has letters, digits, '_', '.' and '-'")
+        raise InvalidArgument(
+            "repository.bad_policy", "a policy name can contain only letters, digits, '_', '.' and '-'"
+        )
     return f"archive/{policy}/{hold:016x}/"
 
 

@@ -55,7 +55,7 @@ class DirectoryTarget:
         return stored
 
     async def exists(self, path: str) -> bool:
-        return await self._call("finding", path, portable.is_file)
+        return await self._call("checking", path, portable.is_file)
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         done = ""
@@ -119,13 +119,13 @@ class DirectoryTarget:
 
     async def _call(self, doing: str, path: str, work: Callable[[Path], A]) -> A:
         if path.startswith("/") or ".." in path.split("/"):
-            raise InvalidArgument("repository.bad_path", f"{path[:200]!r} leads out of the repository")
+            raise InvalidArgument("repository.bad_path", f"{path[:200]!r} is outside the repository")
         file = self.root / path
         try:
             async with asyncio.timeout(CALL_SECONDS):
                 return await asyncio.to_thread(self._while_mounted, work, file)
         except TimeoutError:
-            raise OutcomeUnknown("repository.timeout", f"{doing} {file} hangs", hint="check its mount") from None
+            raise OutcomeUnknown("repository.timeout", f"timed out {doing} {file}", hint="check the mount") from None
         except OSError as error:
             failure = translated(error, f"{doing} {file}")
             failure.fields["file"] = path
@@ -140,12 +140,16 @@ class DirectoryTarget:
 
     def _require_mounted(self) -> None:
         if self._opened and not portable.is_dir(self.root / "config"):
-            raise Unavailable("repository.unmounted", f"the repository has left {self.root}", hint="mount it again")
+            raise Unavailable(
+                "repository.unmounted", f"the repository is no longer present at {self.root}", hint="mount it again"
+            )
 
 
 def _no_lock(path: str) -> InvalidArgument:
     hint = "use a bucket with object lock"
-    return InvalidArgument("repository.no_lock", "a directory cannot lock its files", hint=hint, file=path)
+    return InvalidArgument(
+        "repository.no_lock", "a directory target does not support object lock", hint=hint, file=path
+    )
 
 
 def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:

@@ -32,8 +32,8 @@ async def open_target(location: str) -> AsyncIterator[Target]:
         return
     bucket, _, prefix = location.removeprefix("s3://").partition("/")
     if not bucket or ":" in bucket or "@" in bucket:
-        hint = "without a cluster, write /a/directory, or s3://bucket/prefix and set AWS_ENDPOINT_URL"
-        raise InvalidArgument("repository.bad_location", "this is no location of a repository", hint=hint)
+        hint = "without a cluster, specify /a/directory, or specify s3://bucket/prefix and set AWS_ENDPOINT_URL"
+        raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
     profile, place, authority = await asyncio.to_thread(of_this_host)
     clock = SystemClock()
     async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
@@ -51,9 +51,9 @@ def of_this_host() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
         )
     except NotFound as error:
         hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
-        raise Unauthenticated("remote.no_keys", f"no keys for S3 were found: {error.message}", hint=hint) from error
+        raise Unauthenticated("remote.no_keys", f"no S3 credentials found: {error.message}", hint=hint) from error
     except OSError as error:
-        raise InvalidArgument("remote.certificate", f"AWS_CA_BUNDLE cannot be read: {error.strerror}") from error
+        raise InvalidArgument("remote.certificate", f"cannot read AWS_CA_BUNDLE: {error.strerror}") from error
     endpoint = said("AWS_ENDPOINT_URL_S3") or said("AWS_ENDPOINT_URL") or keys.endpoint
     region = said("AWS_REGION") or said("AWS_DEFAULT_REGION") or keys.region or AWS_REGION
     return profile, ServerAddress(endpoint=endpoint and check_endpoint(endpoint), region=region), authority

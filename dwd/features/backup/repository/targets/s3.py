@@ -108,8 +108,10 @@ class S3Target:
     async def delete(self, path: str) -> None:
         async with self._asking(path) as key:
             if kept := await self._bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)]):
-                message = f"the target does not delete {path}: {kept[0].why}"
-                raise PermissionDenied("repository.undeleted", message, hint="check the rights of the remote's key")
+                message = f"the target refused to delete {path}: {kept[0].why}"
+                raise PermissionDenied(
+                    "repository.undeleted", message, hint="check the permissions of the remote's access key"
+                )
 
     async def can_retain(self) -> bool:
         async with self._asking(""):
@@ -130,7 +132,9 @@ class S3Target:
             async with asyncio.timeout(CALL_SECONDS):
                 yield self._prefix + path
         except TimeoutError:
-            raise OutcomeUnknown("repository.timeout", f"the target takes too long for {path}", file=path) from None
+            raise OutcomeUnknown(
+                "repository.timeout", f"the request to the target for {path} timed out", file=path
+            ) from None
         except DwError as error:
             if error.code == "remote.no_such_key":
                 raise missing(path) from None
@@ -213,23 +217,27 @@ class LockedWrite:
         pages = self._bucket.pages(prefix=self._prefix)
         written = {one.key: one.modified_unix_ms async for page in pages for one in page}
         if key not in written:
-            hint = "use a server with consistent listings, or one that honours If-None-Match on PUT"
+            hint = "use a server with consistent listings, or one that supports If-None-Match on PUT"
             raise Unavailable("repository.bad_answer", "the target does not list a file that it just stored", hint=hint)
         others = [one for one in written if one not in self._own]
         if any(written[key] - written[one] <= STALE_SECONDS * 1_000 for one in others):
             await self._delete(self._own)
-            hint = f"try again, at the latest in {STALE_SECONDS // 60} minutes"
+            hint = f"try again; the lock expires within {STALE_SECONDS // 60} minutes"
             raise Busy("repository.file_locked", "another writer is creating the same file", hint=hint)
         if others and not self._expires:
-            hint = "make sure that no node is paused, then delete that object with the server's tools"
-            raise SafetyRefused("repository.stale_lock", f"an unfinished write left the lock {others[0]}", hint=hint)
+            hint = "make sure that no node is paused, then delete that object with the S3 server's tools"
+            raise SafetyRefused(
+                "repository.stale_lock", f"an unfinished write left the stale lock {others[0]}", hint=hint
+            )
         await self._delete(others)
 
     async def _delete(self, keys: Iterable[str]) -> None:
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
         if objects and (kept := await self._bucket.delete(objects)):
-            message = f"the target does not delete a lock file: {kept[0].why}"
-            raise PermissionDenied("repository.undeleted", message, hint="let the remote's key delete below partial/")
+            message = f"the target refused to delete a lock file: {kept[0].why}"
+            raise PermissionDenied(
+                "repository.undeleted", message, hint="allow the remote's access key to delete objects under partial/"
+            )
 
 
 def _is_refusal(error: DwError) -> bool:

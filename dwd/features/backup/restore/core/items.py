@@ -110,8 +110,8 @@ def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
     if which is VersionChoice.ALL:
         raise InvalidArgument(
             "restore.bucket_unfit",
-            f"{item} needs {'versioning' if unnamed else 'object lock'}, which bucket {row.name} does not have",
-            hint="turn that on, restore into a new bucket with --to-bucket, or pass --versions latest",
+            f"{item} requires {'versioning' if unnamed else 'object lock'}, which is not enabled on bucket {row.name}",
+            hint="enable it, restore into a new bucket with --to-bucket, or pass --versions latest",
         )
     slot = replace(item.slot, name=NULL_VERSION) if unnamed else item.slot
     return replace(item, slot=slot, content=replace(item.content, lock=UNLOCKED))
@@ -120,10 +120,10 @@ def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
 def check_name(item: Item, *, customers: bool) -> None:
     """Raises InvalidArgument unless the version can have its new name. `customers`: a customer's key wraps its own."""
     if not 0 < len(item.slot.key.encode()) <= KEY_BYTES_MAX:
-        message = f"{item} would not have 1 to {KEY_BYTES_MAX} bytes in its key"
+        message = f"the new key of {item} must be 1 to {KEY_BYTES_MAX} bytes long"
         raise InvalidArgument("restore.key_length", message, hint="choose another prefix map")
     if customers and (item.bucket, item.slot.key) != (item.saved.name.bucket, item.saved.name.key):
-        message = f"{item} is encrypted with a customer's key, which opens it only under its old name"
+        message = f"{item} is encrypted with a customer-provided key (SSE-C) and cannot be renamed"
         raise InvalidArgument("restore.customer_key", message, hint="restore it in place, or into a new cluster")
 
 

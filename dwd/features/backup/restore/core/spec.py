@@ -79,16 +79,16 @@ class RestoreSpec:
 def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
     """Parses a job's arguments. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS}):
-        raise _wrong(f"a restore takes no {unknown[0][:40]!r}")
+        raise _wrong(f"unknown restore argument {unknown[0][:40]!r}")
     said = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)
     if not said["repo"]:
-        raise _wrong("a restore needs a repository")
+        raise _wrong("a restore requires a repository")
     if said["backup"] and said["at"]:
-        raise _wrong("name a backup or a time, not both")
+        raise _wrong("specify a backup or a time, not both")
     if said["versions"] not in {"", *VersionChoice}:
-        raise _wrong(f"versions are one of {', '.join(VersionChoice)}")
+        raise _wrong(f"versions must be one of {', '.join(VersionChoice)}")
     if any(said[name].lower() not in _TRUTHS for name in _FLAGS):
-        raise _wrong(f"each of {', '.join(_FLAGS)} is true or false")
+        raise _wrong(f"{', '.join(_FLAGS)} must each be true or false")
     scope, target = _scopes(said)
     return RestoreSpec(
         repo=said["repo"],
@@ -109,7 +109,9 @@ def parse_at(text: str) -> Stamp | None:
     try:
         unix_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
     except (ValueError, TypeError):
-        raise _wrong(f"{text[:40]!r} is neither `latest` nor a time with a zone, like 2026-11-30T21:40:05Z") from None
+        raise _wrong(
+            f"invalid time {text[:40]!r}: use `latest` or a time with a zone, like 2026-11-30T21:40:05Z"
+        ) from None
     return Stamp(stamp_of(unix_ms + 1) - 1)
 
 
@@ -121,12 +123,12 @@ def time_of(stamp: Stamp) -> str:
 def _scopes(said: Mapping[str, str]) -> tuple[Scope, Scope]:
     bucket, prefix = said["bucket"], said["prefix"]
     if not bucket and (prefix or said["to_bucket"] or said["prefix_map"]):
-        raise _wrong("a prefix, a prefix map and another bucket need the name of the saved bucket")
+        raise _wrong("a prefix, prefix map or destination bucket requires a source bucket")
     old, sign, new = said["prefix_map"].partition("=")
     if old and not sign:
-        raise _wrong("a prefix map is written OLD=NEW")
+        raise _wrong("a prefix map must have the form OLD=NEW")
     if not prefix.startswith(old) and not old.startswith(prefix):
-        raise _wrong("no key under the prefix begins as the prefix map says")
+        raise _wrong("the prefix map cannot match any key under the prefix")
     prefix = max(prefix, old, key=len)
     target = Scope(bucket=said["to_bucket"] or bucket, prefix=new + prefix.removeprefix(old))
     return Scope(bucket=bucket, prefix=prefix), target

@@ -95,7 +95,7 @@ def end_of_rows(rows: bytes, start: int, count: int) -> int:
     for _ in range(count):
         start += 1 + int.from_bytes(rows[start + 1 : start + _HEAD.size])
         if start > len(rows):
-            raise Failure.INTERNAL.error("the query gave fewer rows than it counted")
+            raise Failure.INTERNAL.error("the query returned fewer rows than it reported")
     return start
 
 

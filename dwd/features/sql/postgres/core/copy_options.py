@@ -29,15 +29,15 @@ _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 def copy_options(text: str) -> CopyOptions:
     """Reads what follows STDOUT. Raises InvalidArgument."""
     if len(text) > CHARACTERS_MAX:
-        raise _invalid(f"the options of COPY have at most {CHARACTERS_MAX:,} characters")
+        raise _invalid(f"COPY options can be at most {CHARACTERS_MAX:,} characters long")
     try:
         given = _given(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
         values = {name: each[0] for name, each in given.items()}
         form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
     except (LookupError, ValueError):
-        raise _invalid("the options of COPY cannot be read") from None
+        raise _invalid("cannot parse the COPY options") from None
     if surplus := given.keys() - _ALLOWED[form] - (set() if header else {"header"}):
-        raise _invalid(f"COPY in the format {form} has no option {min(surplus)[:64]!r}")
+        raise _invalid(f"COPY format {form} does not support option {min(surplus)[:64]!r}")
     accepted("client_encoding", values.get("encoding", "utf8"))
     csv, quote = form is CopyFormat.CSV, values.get("quote", '"')
     options = CopyOptions(
@@ -119,12 +119,12 @@ def _require_unambiguous(options: CopyOptions) -> None:
     csv = options.format is CopyFormat.CSV
     for sign in (options.delimiter, options.quote, options.escape):
         if len(sign.encode()) != 1 or sign in "\r\n\0":
-            raise _invalid("DELIMITER, QUOTE and ESCAPE are each one ASCII character, and no line break")
+            raise _invalid("DELIMITER, QUOTE and ESCAPE must each be one ASCII character other than a line break")
     if options.delimiter == options.quote if csv else re.match(r"[\\.a-z0-9]", options.delimiter):
-        raise _invalid("this DELIMITER has another meaning in the format")
+        raise _invalid("this DELIMITER has a special meaning in the format")
     if set(options.null) & {"\r", "\n", options.delimiter, options.quote if csv else ""}:
-        raise _invalid("the text for NULL holds a line break, the delimiter or the quote")
+        raise _invalid("the NULL string must not contain a line break, the delimiter or the quote")
 
 
 def _invalid(message: str) -> DwError:
-    return Failure.INVALID_PARAMETER.error(message, hint="write them like: (FORMAT csv, HEADER, DELIMITER ';')")
+    return Failure.INVALID_PARAMETER.error(message, hint="use options like: (FORMAT csv, HEADER, DELIMITER ';')")

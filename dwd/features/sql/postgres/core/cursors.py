@@ -51,5 +51,7 @@ def _distance(command: Command, position: int) -> tuple[int, int]:
             count = -1
     # To fetch no rows means to fetch the current one again.
     if count < 0 or (count == 0 and position and command.verb is Verb.FETCH):
-        raise Failure.NOT_SUPPORTED.error("a cursor only moves forward", hint="declare it again to read earlier rows")
+        raise Failure.NOT_SUPPORTED.error(
+            "a cursor can only move forward", hint="declare it again to read earlier rows"
+        )
     return skipped, count

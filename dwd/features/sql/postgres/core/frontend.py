@@ -134,7 +134,7 @@ class Inbox:
             return None
         (length,) = _LENGTH.unpack_from(self._bytes, at)
         if not _LENGTH.size <= length <= bytes_max:
-            raise violation(f"a message has 4 to {bytes_max} bytes here, and this one claims {length}")
+            raise violation(f"invalid message length {length}: expected 4 to {bytes_max} bytes")
         if len(self._bytes) < at + length:
             return None
         body = bytes(self._bytes[at + _LENGTH.size : at + length])
@@ -150,7 +150,7 @@ class Cursor:
 
     def take(self, size: int) -> bytes:
         if not 0 <= size <= len(self._body) - self._at:
-            raise violation("a message ends before its last field")
+            raise violation("a message is truncated")
         self._at += size
         return self._body[self._at - size : self._at]
 
@@ -170,12 +170,12 @@ class Cursor:
     def count(self, most: int) -> range:
         count = self.number(_SHORT)
         if count > most:
-            raise Failure.TOO_LONG.error(f"a message lists {count} parameters or columns, and {most} are allowed")
+            raise Failure.TOO_LONG.error(f"a message lists {count} parameters or columns; the limit is {most}")
         return range(count)
 
     def end(self) -> None:
         if self._at != len(self._body):
-            raise violation("a message goes on after its last field")
+            raise violation("a message has extra data after its last field")
 
 
 def is_known(frame: Frame) -> bool:
@@ -186,7 +186,7 @@ def is_known(frame: Frame) -> bool:
 def decode(frame: Frame) -> Message:
     """Reads a message that has a body. Raises InvalidArgument."""
     if frame.kind not in _READERS:
-        raise Failure.NOT_SUPPORTED.error("functions cannot be called by their number", hint="call them in a query")
+        raise Failure.NOT_SUPPORTED.error("functions cannot be called by OID", hint="call them in a query")
     cursor = Cursor(frame.body)
     message = _READERS[frame.kind](cursor)
     cursor.end()
@@ -213,7 +213,7 @@ def spread(formats: tuple[bool, ...], count: int) -> tuple[bool, ...]:
     if len(formats) <= 1:
         return (formats or (False,)) * count
     if len(formats) != count:
-        raise violation(f"Bind gives {len(formats)} formats for {count} parameters or columns")
+        raise violation(f"Bind supplies {len(formats)} formats for {count} parameters or columns")
     return formats
 
 
@@ -238,8 +238,8 @@ def _opening(cursor: Cursor) -> Opening:
     else:
         major, minor = divmod(code, 1 << 16)
         if major != 3:
-            message = f"the client speaks version {major}.{minor} of the protocol"
-            raise Failure.NOT_SUPPORTED.error(message, hint="use a client that speaks version 3")
+            message = f"unsupported protocol version {major}.{minor}"
+            raise Failure.NOT_SUPPORTED.error(message, hint="use a client that supports version 3")
         opening = Startup(minor_version=minor, parameters={name: cursor.text() for name in iter(cursor.text, "")})
     cursor.end()
     return opening
@@ -263,14 +263,14 @@ def _bind(cursor: Cursor) -> Bind:
 def _formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
     codes = [cursor.number(_SHORT) for _ in cursor.count(most)]
     if any(code > 1 for code in codes):
-        raise violation("a format is 0 for text or 1 for binary")
+        raise violation("a format code must be 0 (text) or 1 (binary)")
     return tuple(map(bool, codes))
 
 
 def _is_portal(cursor: Cursor) -> bool:
     kind = cursor.take(1)
     if kind not in {b"S", b"P"}:
-        raise violation("Describe and Close name a statement (S) or a portal (P)")
+        raise violation("Describe and Close must specify a statement (S) or a portal (P)")
     return kind == b"P"
 
 

@@ -41,13 +41,13 @@ _ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)',
 def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
     """Returns the values by their numbers. Raises InvalidArgument, which never repeats a value."""
     if len(bind.values) < len(oids):
-        raise violation(f"Bind gives {len(bind.values)} parameters, and the statement has {len(oids)}")
+        raise violation(f"Bind supplies {len(bind.values)} parameters, but the statement requires {len(oids)}")
     values: dict[str, Value] = {}
     room, array_bytes = ELEMENTS_MAX, 0
     for index, (raw, binary) in enumerate(zip(bind.values, spread(bind.binary_values, len(bind.values)), strict=True)):
         oid = oids[index] if index < len(oids) else 0
         if binary and oid and oid not in BY_OID and raw is not None:
-            raise Failure.NOT_SUPPORTED.error(f"the type of ${index + 1} is not known here", hint="send it as text")
+            raise Failure.NOT_SUPPORTED.error(f"the type of ${index + 1} is not supported", hint="send it as text")
         kind = BY_OID.get(oid, TEXT)
         array_bytes += len(raw) if raw and kind.element else 0
         if array_bytes > ARRAY_BYTES_MAX:
@@ -55,7 +55,7 @@ def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
         try:
             value = None if raw is None else _binary(raw, kind, room) if binary else _text(utf8(raw), kind, room)
         except (ValueError, KeyError, ArithmeticError, struct.error):
-            hint = "check the value; an array has one dimension"
+            hint = "check the value; arrays must be one-dimensional"
             raise Failure.CONVERSION.error(f"${index + 1} is not a valid {kind.spelled}", hint=hint) from None
         room -= len(value) if isinstance(value, tuple) else 0
         values[str(index + 1)] = value
@@ -66,12 +66,12 @@ def elements_of(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
     """Reads an array of one dimension, such as {a,"b c",NULL}. Raises ValueError, and InvalidArgument if it is long."""
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):
-        raise ValueError("an array stands in braces")
+        raise ValueError("an array must be enclosed in braces")
     inside, at = text[1:-1].strip(), 0
     elements: list[str | None] = []
     while inside:
         if (found := _ELEMENT.match(inside, at)) is None:
-            raise ValueError("an element of the array cannot be read")
+            raise ValueError("invalid array element")
         if len(elements) == room:
             raise _too_many()
         quoted, bare, comma = found.groups()
@@ -113,16 +113,16 @@ def _binary(raw: bytes, kind: PgType, room: int) -> Value:
 
 
 def _too_many() -> DwError:
-    hint = "store a long list as an object, and join it with read()"
+    hint = "store a long list as an object and join with it using read()"
     most = f"{ELEMENTS_MAX} elements and {format_bytes(ARRAY_BYTES_MAX)}"
-    return Failure.TOO_LONG.error(f"the arrays of one query hold at most {most}", hint=hint)
+    return Failure.TOO_LONG.error(f"the arrays of one query can contain at most {most}", hint=hint)
 
 
 def _bytea(text: str) -> bytes:
     if text.startswith("\\x"):
         return bytes.fromhex(text[2:])
     if "\\" in text:
-        raise ValueError("only the hex form has escapes here")
+        raise ValueError("escapes are supported only in the hex format")
     return text.encode()
 
 

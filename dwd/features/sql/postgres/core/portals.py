@@ -89,8 +89,8 @@ class Prepared:
 
     def require_promised(self, columns: Sequence[Column]) -> None:
         if self.promised not in {None, _oids(columns)}:
-            message = "the types of the result differ from those that were described"
-            hint = "prepare the statement again, and cast open parameters and the columns that come from read($1)"
+            message = "the result types differ from the described types"
+            hint = "prepare the statement again, and cast untyped parameters and the columns that come from read($1)"
             raise Failure.NOT_SUPPORTED.error(message, hint=hint)
 
     def statement(
@@ -182,7 +182,7 @@ class Portal:
             return
         if self.position:
             hint = "fetch all rows of a cursor as text, or all as binary"
-            raise Failure.NOT_SUPPORTED.error("the format cannot change once a cursor has moved", hint=hint)
+            raise Failure.NOT_SUPPORTED.error("the format cannot change after a cursor has moved", hint=hint)
         yield from self.close()
         depth, self.depth = self.depth, INNERMOST
         self.binary, self._columns = binary, None
@@ -243,7 +243,7 @@ def _head_of(run: Run) -> Steps[Head]:
         pass
     if len(part.columns) > COLUMNS_MAX:
         yield Stop(run)
-        raise Failure.TOO_LONG.error(f"a result has at most {COLUMNS_MAX} columns here", hint="select fewer")
+        raise Failure.TOO_LONG.error(f"a result can have at most {COLUMNS_MAX} columns", hint="select fewer columns")
     return part
 
 

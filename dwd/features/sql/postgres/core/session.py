@@ -54,7 +54,7 @@ class Session:
     def receive(self, frame: Frame) -> Steps[None]:
         """Answers one message. Raises a DwError only where the connection must end."""
         if not frontend.is_known(frame):
-            raise frontend.violation(f"a message of the type {frame.kind.hex()} is not expected here")
+            raise frontend.violation(f"unexpected message type {frame.kind.hex()}")
         if frame.kind == frontend.SYNC:
             self._skipping = False
             yield from self._sync()
@@ -116,8 +116,8 @@ class Session:
                 purpose = self._transaction.settings[PURPOSE]
             queries += bool(prepared.text)
             if queries > QUERIES_A_TEXT_MAX:
-                message = f"a text holds at most {QUERIES_A_TEXT_MAX} queries"
-                raise Failure.TOO_LONG.error(message, hint="send the rest as another text", position=start + 1)
+                message = f"a query string can contain at most {QUERIES_A_TEXT_MAX} queries"
+                raise Failure.TOO_LONG.error(message, hint="send the remaining queries separately", position=start + 1)
             prepared.size = size
             yield from self._close_portal("")
             cursor = self._fetched_by(prepared)
@@ -138,10 +138,12 @@ class Session:
             # The guard refuses and records it.
             prepared, end = Prepared(text=message.text, command=None), len(message.text)
         if end < len(message.text):
-            raise Failure.SEVERAL_STATEMENTS.error("a prepared statement is one statement", position=end + 1)
+            raise Failure.SEVERAL_STATEMENTS.error(
+                "a prepared statement cannot contain multiple statements", position=end + 1
+            )
         self._require_usable(prepared.command)
         if message.name in self._statements:
-            raise Failure.DUPLICATE_STATEMENT.error(f"the statement {message.name[:64]!r} is prepared already")
+            raise Failure.DUPLICATE_STATEMENT.error(f"prepared statement {message.name[:64]!r} already exists")
         self._require_room(len(self._statements), STATEMENTS_MAX, "prepared statements", size)
         self._statements[message.name] = replace(prepared, oids=message.oids, size=size)
         yield backend.PARSED
@@ -151,7 +153,7 @@ class Session:
         if not message.portal:
             yield from self._close_portal("")
         elif message.portal in self._portals:
-            raise Failure.DUPLICATE_PORTAL.error(f"the portal {message.portal[:64]!r} is open already")
+            raise Failure.DUPLICATE_PORTAL.error(f"portal {message.portal[:64]!r} already exists")
         self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
         values = values_of(message, prepared.oids)
         self._portals[message.portal] = Portal(
@@ -180,7 +182,7 @@ class Session:
         elif command.verb is Verb.DECLARE:
             if self._transaction.status is Status.IDLE and not (command.hold or in_script):
                 hint = "send BEGIN first, or declare it WITH HOLD"
-                raise Failure.NO_TRANSACTION.error("a cursor exists only inside a transaction", hint=hint)
+                raise Failure.NO_TRANSACTION.error("a cursor can only be declared in a transaction", hint=hint)
             yield from self._declare(command, portal)
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
@@ -189,7 +191,7 @@ class Session:
 
     def _declare(self, command: Command, portal: Portal) -> Steps[None]:
         if command.name in self._portals:
-            raise Failure.DUPLICATE_PORTAL.error(f"the cursor {command.name[:64]!r} is open already")
+            raise Failure.DUPLICATE_PORTAL.error(f"cursor {command.name[:64]!r} already exists")
         self._require_room(len(self._portals), PORTALS_MAX, "portals", portal.size + portal.prepared.size)
         cursor = self._portals[command.name] = Portal(
             prepared=replace(portal.prepared, command=None, promised=None),
@@ -210,7 +212,7 @@ class Session:
             case Verb.BEGIN:
                 transaction.set("transaction_isolation", command.value)
                 if transaction.status is Status.OPEN:
-                    yield backend.warning(Failure.IN_TRANSACTION.error("a transaction has begun already"))
+                    yield backend.warning(Failure.IN_TRANSACTION.error("a transaction is already in progress"))
                 transaction.status = Status.OPEN
             case Verb.ROLLBACK if name:
                 yield from self._roll_back_to(name)
@@ -246,7 +248,7 @@ class Session:
         transaction = self._transaction
         before = transaction.status
         if before is Status.IDLE:
-            yield backend.warning(Failure.NO_TRANSACTION.error("no transaction has begun"))
+            yield backend.warning(Failure.NO_TRANSACTION.error("no transaction is in progress"))
         verb = Verb.ROLLBACK if before is Status.FAILED else command.verb
         transaction.end(commit=verb is Verb.COMMIT)
         yield from self._end_portals(commit=verb is Verb.COMMIT)
@@ -277,20 +279,22 @@ class Session:
 
     def _statement(self, name: str) -> Prepared:
         if name not in self._statements:
-            raise Failure.NO_SUCH_STATEMENT.error(f"no statement {name[:64]!r} is prepared")
+            raise Failure.NO_SUCH_STATEMENT.error(f"prepared statement {name[:64]!r} does not exist")
         self._require_usable(self._statements[name].command)
         return self._statements[name]
 
     def _portal(self, name: str) -> Portal:
         if name not in self._portals:
-            raise Failure.NO_SUCH_PORTAL.error(f"no portal {name[:64]!r} is open")
+            raise Failure.NO_SUCH_PORTAL.error(f"portal {name[:64]!r} does not exist")
         self._require_usable(self._portals[name].prepared.command)
         return self._portals[name]
 
     def _cursor(self, name: str) -> Portal:
         portal = self._portal(name)
         if portal.prepared.command or portal.prepared.copy:
-            raise Failure.NO_SUCH_PORTAL.error(f"the portal {name[:64]!r} is no cursor", hint="DECLARE makes one")
+            raise Failure.NO_SUCH_PORTAL.error(
+                f"portal {name[:64]!r} is not a cursor", hint="use DECLARE to create a cursor"
+            )
         return portal
 
     def _cursors(self) -> tuple[str, ...]:
@@ -303,7 +307,7 @@ class Session:
     def _require_usable(self, command: Command | None) -> None:
         mends = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
         if self._transaction.status is Status.FAILED and not mends:
-            raise Failure.TRANSACTION_FAILED.error("a statement of this transaction has failed")
+            raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
     def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
         """A statement behind a query may come from a pasted value, so it can only keep or clear the query's purpose."""
@@ -317,8 +321,10 @@ class Session:
             case _:
                 return
         if wanted not in {"", purpose}:
-            message = f"{PURPOSE} cannot change after a query in the same text"
-            raise Failure.FIXED_SETTING.error(message, hint="set it at the start of another text", position=position)
+            message = f"{PURPOSE} cannot change after a query in the same query string"
+            raise Failure.FIXED_SETTING.error(
+                message, hint="set it at the start of a new query string", position=position
+            )
 
     def _require_room(self, count: int, most: int, what: str, size: int) -> None:
         # A portal keeps its statement, also after that was closed.
@@ -327,8 +333,10 @@ class Session:
         }
         kept = sum(one.size for one in statements.values()) + sum(one.size for one in self._portals.values())
         if count >= most or kept + size > KEPT_BYTES_MAX:
-            message = f"a session keeps at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of text and values"
-            raise Failure.TOO_LONG.error(message, hint="close those that are no longer needed")
+            message = (
+                f"a session can have at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of query text and values"
+            )
+            raise Failure.TOO_LONG.error(message, hint="close the ones that you no longer need")
 
     def _close_portal(self, name: str) -> Steps[None]:
         if name in self._portals:

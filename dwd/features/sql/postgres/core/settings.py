@@ -47,41 +47,53 @@ def _choice(name: str, default: str, description: str, accepts: str, *, reported
 
 
 _ALL = (
-    _choice("application_name", "", "The name that the client gives itself.", ".*", reported=True),
-    _fact("bytea_output", "hex", "Bytes are written in hex.", "hex"),
+    _choice("application_name", "", "Application name reported by the client.", ".*", reported=True),
+    _fact("bytea_output", "hex", "Binary values are output in hex.", "hex"),
     _fact("client_encoding", "UTF8", "Text is sent as UTF8.", "'?utf-?8'?|unicode|sql_ascii", reported=True),
-    _choice("client_min_messages", "notice", "It has no effect.", r"debug\d?|log|notice|warning|error"),
-    _fact("DateStyle", "ISO, MDY", "Dates are written as ISO 8601 says.", r"iso(, ?(mdy|dmy|ymd))?", reported=True),
-    _fact("default_table_access_method", "heap", "It has no effect."),
-    _fact("default_transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
-    _fact("default_transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}", reported=True),
-    _choice(INFER_TYPES, "on", "If it is off, parameters without a type are described as text.", f"{_ON}|{_OFF}"),
-    _choice(PURPOSE, "", "Why protected data is read: a word such as treatment.", r"[\w-]*"),
-    _choice("extra_float_digits", "1", "Floats are always written exactly.", r"-?\d{1,2}"),
-    _fact("in_hot_standby", "off", "Every node answers alike.", reported=True),
-    _fact("integer_datetimes", "on", "Binary times are integers.", reported=True),
-    _fact("IntervalStyle", "postgres", "Intervals are written in the style postgres.", "postgres", reported=True),
-    _fact("is_superuser", "off", "Nobody is a superuser here.", reported=True),
-    _fact("jit", "off", "No query is compiled to machine code.", _OFF),
-    _fact("lc_collate", "C", "Text is sorted by its bytes."),
-    _choice("lock_timeout", "0", "No query waits for a lock.", _DURATION.pattern),
-    _fact("max_identifier_length", "255", "A name has at most so many characters."),
+    _choice("client_min_messages", "notice", "Has no effect.", r"debug\d?|log|notice|warning|error"),
+    _fact("DateStyle", "ISO, MDY", "Dates are output in ISO 8601 format.", r"iso(, ?(mdy|dmy|ymd))?", reported=True),
+    _fact("default_table_access_method", "heap", "Has no effect."),
+    _fact(
+        "default_transaction_isolation",
+        "read committed",
+        "Each query sees the data as of its own execution.",
+        "read (un)?committed",
+    ),
+    _fact("default_transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}", reported=True),
+    _choice(INFER_TYPES, "on", "If off, untyped parameters are described as text.", f"{_ON}|{_OFF}"),
+    _choice(PURPOSE, "", "Purpose for reading protected data: one word, such as treatment.", r"[\w-]*"),
+    _choice("extra_float_digits", "1", "Floats are always output with full precision.", r"-?\d{1,2}"),
+    _fact("in_hot_standby", "off", "All nodes behave the same.", reported=True),
+    _fact("integer_datetimes", "on", "Binary timestamps are integers.", reported=True),
+    _fact("IntervalStyle", "postgres", "Intervals are output in the postgres style.", "postgres", reported=True),
+    _fact("is_superuser", "off", "There are no superusers.", reported=True),
+    _fact("jit", "off", "Queries are not compiled to machine code.", _OFF),
+    _fact("lc_collate", "C", "Text is sorted in byte order."),
+    _choice("lock_timeout", "0", "Queries never wait for locks.", _DURATION.pattern),
+    _fact("max_identifier_length", "255", "Maximum length of an identifier, in characters."),
     _fact("max_index_keys", "32", "There are no indexes."),
-    _fact("search_path", SCHEMA, "All tables are in the schema public.", rf".*\b{SCHEMA}\b.*"),
-    _fact("server_encoding", "UTF8", "Text is kept as UTF8.", reported=True),
-    _fact("server_version", SERVER_VERSION, "The version of PostgreSQL whose catalogue is shown.", reported=True),
-    _fact("server_version_num", "150000", "The same version as a number."),
-    _fact("standard_conforming_strings", "on", "A backslash in a string is a backslash.", _ON, reported=True),
-    _choice("statement_timeout", "0", "A time such as 5s. It only shortens the cluster's limit.", _DURATION.pattern),
+    _fact("search_path", SCHEMA, "All tables are in the public schema.", rf".*\b{SCHEMA}\b.*"),
+    _fact("server_encoding", "UTF8", "Text is stored as UTF8.", reported=True),
+    _fact("server_version", SERVER_VERSION, "PostgreSQL version whose catalog is emulated.", reported=True),
+    _fact("server_version_num", "150000", "The server version as a number."),
+    _fact("standard_conforming_strings", "on", "Backslashes in strings are treated literally.", _ON, reported=True),
+    _choice(
+        "statement_timeout", "0", "A duration such as 5s. It can only lower the cluster's limit.", _DURATION.pattern
+    ),
     _fact(
         "TimeZone",
         "UTC",
-        "The zone in which times are shown and read: UTC, or a name such as Europe/Berlin.",
+        "Time zone for displaying and parsing times: UTC, or a name such as Europe/Berlin.",
         r"(etc/)?(utc|gmt)|\+?0+(:00)?",
         reported=True,
     ),
-    _fact("transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
-    _fact("transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}"),
+    _fact(
+        "transaction_isolation",
+        "read committed",
+        "Each query sees the data as of its own execution.",
+        "read (un)?committed",
+    ),
+    _fact("transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}"),
 )
 SETTINGS = {setting.name.lower(): setting for setting in _ALL}
 """By name in lower case, as are all mappings of settings."""
@@ -91,7 +103,7 @@ DEFAULTS: Mapping[str, str] = {name: setting.default for name, setting in SETTIN
 def known(name: str) -> SessionSetting:
     """Raises NotFound."""
     if name not in SETTINGS:
-        raise Failure.NO_SUCH_SETTING.error(f"a session has no setting {name[:64]!r}")
+        raise Failure.NO_SUCH_SETTING.error(f"unknown session setting {name[:64]!r}")
     return SETTINGS[name]
 
 
@@ -101,7 +113,7 @@ def accepted(name: str, value: str) -> str:
     if not setting.accepts:
         raise Failure.FIXED_SETTING.error(f"{setting.name} cannot be changed")
     if len(value) > VALUE_CHARACTERS_MAX or not re.fullmatch(setting.accepts, value, re.IGNORECASE):
-        raise Failure.INVALID_PARAMETER.error(f"{setting.name} cannot have this value", hint=setting.description)
+        raise Failure.INVALID_PARAMETER.error(f"invalid value for {setting.name}", hint=setting.description)
     return setting.default if setting.constant else value
 
 
@@ -135,7 +147,7 @@ def timeout_seconds(settings: Mapping[str, str]) -> float | None:
 def _options(text: str) -> dict[str, str]:
     """Reads "-c name=value --name=value", where a backslash protects a space."""
     if not _OPTIONS.fullmatch(text):
-        raise Failure.INVALID_PARAMETER.error("the options cannot be read", hint="write them as: -c name=value")
+        raise Failure.INVALID_PARAMETER.error("cannot parse the connection options", hint="use the form: -c name=value")
     return {
         name.lower().replace("-", "_"): re.sub(r"\\(.)", r"\1", value) for name, value in _OPTION.findall(text.lstrip())
     }

@@ -72,9 +72,9 @@ def _declare(text: str, outer: Sequence[Token]) -> Prepared:
     found = _DECLARE.match("".join(f"{token.word} " for token in outer[2:]))
     if found is None or not outer[1].name:
         hint = "write DECLARE name CURSOR FOR SELECT ..."
-        raise Failure.SYNTAX.error("this DECLARE cannot be read", hint=hint, position=outer[0].start + 1)
+        raise Failure.SYNTAX.error("invalid DECLARE statement", hint=hint, position=outer[0].start + 1)
     if found["scroll"]:
-        raise Failure.NOT_SUPPORTED.error("a cursor only moves forward", hint="leave SCROLL out")
+        raise Failure.NOT_SUPPORTED.error("a cursor can only move forward", hint="omit SCROLL")
     command = Command(
         verb=Verb.DECLARE, name=identifier_of(outer[1]), binary=bool(found["binary"]), hold=bool(found["hold"])
     )

@@ -78,7 +78,9 @@ class Transaction:
     def save(self, name: str) -> None:
         self._require_open()
         if len(self._savepoints) == SAVEPOINTS_MAX:
-            raise Failure.TOO_LONG.error(f"a transaction has at most {SAVEPOINTS_MAX} savepoints", hint="release some")
+            raise Failure.TOO_LONG.error(
+                f"a transaction can have at most {SAVEPOINTS_MAX} savepoints", hint="release some savepoints"
+            )
         self._savepoints.append((name, self._values))
 
     def release(self, name: str) -> None:
@@ -92,9 +94,9 @@ class Transaction:
         self._require_open()
         found = [index for index, (saved, _) in enumerate(self._savepoints) if saved == name]
         if not found:
-            raise Failure.NO_SUCH_SAVEPOINT.error(f"there is no savepoint {name[:64]!r}")
+            raise Failure.NO_SUCH_SAVEPOINT.error(f"savepoint {name[:64]!r} does not exist")
         return found[-1]
 
     def _require_open(self) -> None:
         if self.status is Status.IDLE:
-            raise Failure.NO_TRANSACTION.error("savepoints exist only inside a transaction")
+            raise Failure.NO_TRANSACTION.error("savepoints can only be used in a transaction")

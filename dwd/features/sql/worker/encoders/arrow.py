@@ -57,7 +57,7 @@ class ArrowEncoder:
 
 def _exact(column: Expression, kind: DuckDBPyType) -> Expression:
     if kind.id == "interval":
-        refusal = call("error", "an interval has more hours than Arrow can hold; cast it to VARCHAR")
+        refusal = call("error", "an interval is too large for Arrow; cast it to VARCHAR")
         return choose(call("abs", call("hour", column)) > _HOURS_MAX, refusal, column)
     portable = with_leaves(kind, _portable)
     return column if str(portable) == str(kind) else column.cast(portable)

@@ -18,14 +18,14 @@ from dwd.features.sql.worker.files.usage import Usage
 from dwd.features.sql.worker.query import Query
 
 _BINDERS = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_parquet}
-_FORMAT_HINT = "match one kind of file, or say format => 'parquet', 'csv' or 'json'"
+_FORMAT_HINT = "match only one file format, or set format => 'parquet', 'csv' or 'json'"
 
 
 def options_hint(checked: Checked) -> str:
     """Returns how to give an option to those sources of a statement that have no place for one."""
-    hints = ["a view gets options from `dwctl sql table create --replace --option`"] if checked.views else []
+    hints = ["to set options on a view, use `dwctl sql table create --replace --option`"] if checked.views else []
     if any(read.name.startswith(URL_READ) for read in checked.reads):
-        hints.append("to give a URL options, write read('s3://bucket/key', option => value)")
+        hints.append("to set options on a URL, use read('s3://bucket/key', option => value)")
     return "; ".join(hints)
 
 
@@ -63,10 +63,10 @@ def bind_files(query: Query, checked: Checked) -> bool:
 def _refuse_tables(read: Read, files: Sequence[File]) -> None:
     for file in files:
         if file.table:
-            message = f"{file.path} belongs to {file.table}, whose files also hold deleted and outdated rows"
+            message = f"{file.path} belongs to {file.table}, whose files also contain deleted and outdated rows"
             hint = (
-                "read the table over S3 with its own library, or list its current files by name; "
-                "ignore_table_log => true reads all of them"
+                "read the table over S3 with its own library, or list its current files by name; set "
+                "ignore_table_log => true to read all files anyway"
             )
             raise Failure.INVALID_READ.error(message, hint=hint, position=read.position)
 
@@ -78,14 +78,14 @@ def _format(read: Read, files: Sequence[File]) -> Format:
     if "format" in read.options:
         said = format_named(str(read.options["format"]))
         if said is None:
-            raise Failure.INVALID_READ.error("there is no such format", hint=_FORMAT_HINT, position=read.position)
+            raise Failure.INVALID_READ.error("unknown format", hint=_FORMAT_HINT, position=read.position)
         return said
     examples = {format_of(file.path): file.path for file in files}
     form, *others = examples
     if form is not None and not others:
         return form
     if None in examples:
-        message = f"the key of {examples[None]} does not tell its format"
+        message = f"cannot infer the format from the key of {examples[None]}"
     else:
         message = f"{examples[form]} and {examples[others[0]]} have different formats"
     raise Failure.INVALID_READ.error(message, hint=_FORMAT_HINT, position=read.position)

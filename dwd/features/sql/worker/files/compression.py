@@ -71,7 +71,7 @@ def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -
             try:
                 content += member.decompress(step)
             except (zlib.error, zstandard.ZstdError):
-                raise _refusal(path, f"is damaged, or is not {compression.name}") from None
+                raise _refusal(path, f"is corrupt, or is not {compression.name} data") from None
             at += len(step)
             if member.eof:
                 at -= len(member.unused_data)
@@ -80,11 +80,11 @@ def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -
                 yield bytes(content[:CHUNK_BYTES])
                 del content[:CHUNK_BYTES]
     if member is not None:
-        raise _refusal(path, f"is cut off inside its {compression.name} data")
+        raise _refusal(path, f"is truncated inside its {compression.name} data")
     if _NEVER_LAST.match(head):
-        raise _refusal(path, f"is cut off before the end of its {compression.name} data")
+        raise _refusal(path, f"is truncated before the end of its {compression.name} data")
     yield bytes(content)
 
 
 def _refusal(path: str, why: str) -> DwError:
-    return Failure.INVALID_FILE.error(f"{path} {why}", hint="upload it again, or leave it out")
+    return Failure.INVALID_FILE.error(f"{path} {why}", hint="upload it again, or exclude it")

@@ -35,7 +35,7 @@ class Conversion:
 
     @property
     def place(self) -> str:
-        return f"the column {self.name!r}"
+        return f"column {self.name!r}"
 
     def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
         """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it again for each use."""
@@ -90,17 +90,17 @@ class Conversion:
         return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
 
     def _complaint(self) -> tuple[str, str]:
-        as_text = f"{self.option} => {{{self.name!r}: 'VARCHAR'}} keeps the text"
+        as_text = f"{self.option} => {{{self.name!r}: 'VARCHAR'}} keeps it as text"
         if self.notation and self.notation.doubt:
             if not self.notation.formats:
-                return self.notation.doubt, f"say decimal_separator => ',' or '.'; {as_text}"
+                return self.notation.doubt, f"set decimal_separator => ',' or '.'; {as_text}"
             example = self.notation.formats[0].partition(" ")[0]
-            return self.notation.doubt, f"give the format, such as dateformat => '{example}'; {as_text}"
+            return self.notation.doubt, f"specify the format, such as dateformat => '{example}'; {as_text}"
         if self.declared:
             other = "dateformat" if _has_date(self.type) else "nullstr" if self.option == "types" else "another type"
-            return f"is no {self.type}", f"set {other}; {as_text}"
-        hint = f"sample_size => -1 takes the types from all rows, and the option {self.option} sets them"
-        return f"does not fit the type {self.type} of the sampled rows", hint
+            return f"is not a valid {self.type}", f"set {other}; {as_text}"
+        hint = f"set sample_size => -1 to infer the types from all rows, or specify them with the {self.option} option"
+        return f"does not fit the type {self.type} inferred from the sampled rows", hint
 
 
 def batches(conversions: Iterable[Conversion]) -> list[list[Conversion]]:

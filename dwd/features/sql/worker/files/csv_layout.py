@@ -76,7 +76,7 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
     if not (rows := _rows(text, dialect)):
         return None
     if max(len(row.cells) for row in rows) > COLUMNS_MAX:
-        raise Failure.INVALID_FILE.error(f"{path} has more than {COLUMNS_MAX:,} columns", hint="check the option delim")
+        raise Failure.INVALID_FILE.error(f"{path} has more than {COLUMNS_MAX:,} columns", hint="check the delim option")
     if "skip" not in options and options.get("header") is not False:
         rows = rows[_title_rows(rows, path, options) :]
     first = rows[0]
@@ -140,8 +140,8 @@ def _dialect(text: str, path: str, stated: str | None, options: Options) -> Dial
             scores[dialect] = (_is_evident_header(rows) and split[0] == 0, count, dialect.delimiter == "\t", typed > 0)
     best = [dialect for dialect, score in scores.items() if score == max(scores.values())]
     if len(best) > 1:
-        message = f"the fields of {path} may be separated by {best[0].delimiter!r} or by {best[1].delimiter!r}"
-        raise Failure.INVALID_FILE.error(message, hint=f"say which, such as delim => {best[1].delimiter!r}")
+        message = f"ambiguous delimiter in {path}: it could be {best[0].delimiter!r} or {best[1].delimiter!r}"
+        raise Failure.INVALID_FILE.error(message, hint=f"specify the delimiter, such as delim => {best[1].delimiter!r}")
     return best[0] if best else _quoting(text, usual if usual in free else free[0], options)
 
 
@@ -156,7 +156,7 @@ def _quoting(text: str, delimiter: str, options: Options) -> Dialect:
         delimiter=delimiter, quote=quote, escape=options.get("escape", quote), comment=options.get("comment", "")
     )
     if any(one and one in delimiter for one in (quote, dialect.escape, dialect.comment)):
-        hint = "give delim a character other than those of quote, escape and comment"
+        hint = "set delim to a character that differs from quote, escape and comment"
         raise Failure.INVALID_READ.error(f"{delimiter!r} cannot be the delimiter of these files", hint=hint)
     if quote and "escape" not in options and f"\\{quote}" in text:
         return max(dialect, replace(dialect, escape="\\"), key=lambda one: _valid_lines(text, one))
@@ -215,13 +215,16 @@ def _refuse_second_header(rows: Sequence[_Row], path: str, options: Options) -> 
         return
     if set(rows[1].cells).isdisjoint(filter(None, options.get("nullstr", ()))) and _is_evident_header(rows[1:]):
         above = options.get("skip", 0) + rows[1].start
-        hint = f"if it is a row, set header => true; if not, skip => {above} makes it the header, which names renames"
-        raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may hold units or a second header", hint=hint)
+        hint = (
+            f"if it is a data row, set header => true; otherwise set skip => {above} to use it as the header, and "
+            "rename its columns with the names option"
+        )
+        raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may contain units or a second header", hint=hint)
 
 
 def _unclear_start(path: str, line: int) -> DwError:
-    hint = f"skip => {line} leaves out the lines above it, and skip => 0 keeps them; delim sets the delimiter"
-    return Failure.INVALID_FILE.error(f"the table in {path} may begin only at line {line + 1}", hint=hint)
+    hint = f"set skip => {line} to skip the lines above it, or skip => 0 to keep them; set the delimiter with delim"
+    return Failure.INVALID_FILE.error(f"the table in {path} may not start until line {line + 1}", hint=hint)
 
 
 def _is_title(row: _Row, width: int) -> bool:
@@ -266,8 +269,8 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
         )
         if labels == _names_typed_column(rows):
             return labels
-    message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} may be a header or a row"
-    raise Failure.INVALID_FILE.error(message, hint="say header => true or header => false")
+    message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} could be a header or a data row"
+    raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")
 
 
 def _width(rows: Sequence[_Row], options: Options, *, has_header: bool) -> int:

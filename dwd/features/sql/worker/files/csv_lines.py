@@ -158,8 +158,8 @@ def refusing_totals(blocks: Iterable[bytes], dialect: Dialect, path: str) -> Ite
         yield block
     line = last.rstrip(b"\r\n").rpartition(b"\n")[2]
     if re2.fullmatch(_totals(dialect).encode(), line, _BYTEWISE):
-        message = f"the last line of {path} may hold totals: {line[:40].decode(errors='replace')!r}"
-        hint = "keep_totals => false leaves out all rows of that form, and keep_totals => true keeps them"
+        message = f"the last line of {path} may contain totals: {line[:40].decode(errors='replace')!r}"
+        hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
         raise Failure.INVALID_FILE.error(message, hint=hint)
 
 
@@ -167,8 +167,10 @@ def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator
     """Raises sql.invalid_file if the header's line occurs again, as it does where files were concatenated."""
     for block in blocks:
         if block.startswith(line) or b"\n" + line in block:
-            hint = "keep_repeated_headers => false leaves out such lines, and keep_repeated_headers => true keeps them"
-            raise Failure.INVALID_FILE.error(f"a line of {path} is equal to its header", hint=hint)
+            hint = (
+                "set keep_repeated_headers => false to skip such lines, or keep_repeated_headers => true to keep them"
+            )
+            raise Failure.INVALID_FILE.error(f"a line of {path} repeats the header", hint=hint)
         yield block
 
 
@@ -186,7 +188,7 @@ def _totals(dialect: Dialect) -> str:
 
 def _too_long(path: str, row: bytes, bytes_max: int) -> DwError:
     start = row[:40].decode(errors="replace")
-    message = f"the row of {path} that begins with {start!r} has more than {bytes_max:,} bytes"
+    message = f"the row of {path} that starts with {start!r} is longer than {bytes_max:,} bytes"
     return Failure.INVALID_FILE.error(message, hint=LONG_LINE_HINT)
 
 

@@ -46,12 +46,14 @@ def bind_csv(source: Source) -> None:
     for group in groups:
         if names and not source.options.get("union_by_name") and not names.keys() & group.columns.keys():
             message = f"{groups[0].first.path} and {group.first.path} have no column in common"
-            raise Failure.INVALID_FILE.error(message, hint="set header and names, or say union_by_name => true")
+            raise Failure.INVALID_FILE.error(message, hint="set header and names, or set union_by_name => true")
         names |= {name.lower(): name for name in group.names if name.lower() not in names}
         group.settle_decimals()
     if unknown := groups[0].declared.keys() - names.keys():
         message = f"{groups[0].first.path} has no column {min(unknown)!r}"
-        raise Failure.INVALID_READ.error(message, hint=f"the option types can name {', '.join(names.values())}")
+        raise Failure.INVALID_READ.error(
+            message, hint=f"valid columns for the types option: {', '.join(names.values())}"
+        )
     types = {name: common_type(one.columns[key] for one in groups if key in one.columns) for key, name in names.items()}
     source.publish([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
 
@@ -92,7 +94,9 @@ def _opened(source: Source, file: File, known: Head | None = None) -> tuple[Head
             if head := examine(whole_lines, file.path, source.options):
                 break
             if len(data) >= bytes_max:
-                raise Failure.INVALID_FILE.error(f"{file.path} begins with too many empty lines", hint="set skip")
+                raise Failure.INVALID_FILE.error(
+                    f"{file.path} starts with too many empty lines", hint="set the skip option"
+                )
     head = head or examine(data.removesuffix(b"\x1a"), file.path, source.options)
     return head, chain([data[len(head.prefix) if head else 0 :]], chunks)
 
@@ -162,14 +166,14 @@ class _Group:
         for candidates in self.columns.values():
             best = candidates.best()
             if candidates.decimals == {","} and delimiter == "," and best and not best.grouping:
-                candidates.doubt("may be a number with a decimal comma, or a list")
+                candidates.doubt("could be a number with a decimal comma or a list")
             elif best and len(candidates.decimals) > 1:
                 if len(shown) == 1:
                     candidates.settle_decimal(min(shown))
                 elif best.decimal == "." and (delimiter == "," or (delimiter != ";" and not shown)):
                     candidates.settle_decimal(".")
                 else:
-                    candidates.doubt("is among numbers whose separator may mark decimals or thousands")
+                    candidates.doubt("is among numbers whose separator could mark decimals or thousands")
 
     def relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
         source, dialect = self._source, self._layout.dialect
@@ -208,8 +212,8 @@ class _Group:
         if kind == "VARCHAR" and is_ordered and (ordered := self._ordered.get(name.lower())):
             ordered.refuse(self.first.path, name, self._options.get("nullstr", [""]))
             if candidates.empty:
-                hint = "sample_size => -1 takes the types from all rows, and the option types sets them"
-                failure = refusal(f"the column {name!r}", text, "is empty in the sampled rows", hint)
+                hint = "set sample_size => -1 to infer the types from all rows, or specify them with the types option"
+                failure = refusal(f"column {name!r}", text, "is empty in the sampled rows", hint)
                 text = choose(text.try_cast(DOUBLE).isnotnull(), failure, text)
         return Conversion(
             name=name,

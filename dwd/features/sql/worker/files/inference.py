@@ -77,7 +77,7 @@ class Candidates:
         # Dates with dots begin with the day wherever they are usual.
         day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
         if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):
-            return replace(first, doubt="may begin with the day or with the month")
+            return replace(first, doubt="could start with the day or the month")
         return first
 
 
@@ -104,9 +104,12 @@ class NumbersAsText:
         if best and self._missing:
             listed = ", ".join(f"'{one}'" for one in (*nulls, *sorted(self._missing)))
             what = f"{min(self._missing)!r} among numbers or dates"
-            hint = f"nullstr => [{listed}] reads it as NULL"
+            hint = f"set nullstr => [{listed}] to read it as NULL"
         elif best is ANY_FRACTION:
-            what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
+            what, hint = (
+                "numbers with plus signs or too many digits",
+                f"set types => {{{name!r}: 'DOUBLE'}} to convert them",
+            )
         elif best is WITH_UNITS:
             what = "numbers with a currency, a percent sign or full-width digits"
             quoted = '"' + name.replace('"', '""') + '"'
@@ -116,8 +119,10 @@ class NumbersAsText:
             )
         else:
             return
-        message = f"the column {name!r} of {path} is text, because it has {what}"
-        raise Failure.INVALID_FILE.error(message, hint=f"{hint}; types => {{{name!r}: 'VARCHAR'}} compares the text")
+        message = f"column {name!r} of {path} is read as text because it contains {what}"
+        raise Failure.INVALID_FILE.error(
+            message, hint=f"{hint}; set types => {{{name!r}: 'VARCHAR'}} to compare it as text"
+        )
 
 
 def common_type(columns: Iterable[Candidates]) -> str:

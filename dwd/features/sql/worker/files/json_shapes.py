@@ -36,7 +36,7 @@ _UNSORTABLE_DATES = (
     *DATES_WITH_NAMES,
     *(one for one in temporal_notations({}, "/.") if "".join(one.formats).startswith(("%d", "%m")) and not one.doubt),
 )
-_SAMPLE_HINT = "sample_size => -1 takes the columns from all rows, and the option columns sets them"
+_SAMPLE_HINT = "set sample_size => -1 to infer the columns from all rows, or specify them with the columns option"
 
 
 class Integer(str):
@@ -57,8 +57,8 @@ class Shape:
     ) -> None:
         """Only a column has a position, which is counted from 1."""
         if depth > DEPTH_MAX:
-            hint = "read(..., columns => {'name': 'JSON'}) leaves a value unparsed"
-            raise Failure.TOO_COMPLEX.error(f"the JSON exceeds the depth of {DEPTH_MAX}", hint=hint)
+            hint = "use read(..., columns => {'name': 'JSON'}) to leave a value unparsed"
+            raise Failure.TOO_COMPLEX.error(f"the JSON is nested more than {DEPTH_MAX} levels deep", hint=hint)
         self._source, self._strings, self._name, self._depth = source, strings, name, depth
         self._kinds: set[type] = set()
         self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
@@ -134,11 +134,22 @@ class Shape:
         """Checks the keys of an object, and splits it for `members`."""
         keys, known = call("json_keys", document), list(self.fields)
         unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
-        place = f"the column {self._name!r}" if self._name else "a row"
-        new = refusal(f"the keys of {place}", call("list_extract", unknown, 1), "the sampled rows lack", _SAMPLE_HINT)
+        place = f"column {self._name!r}" if self._name else "a row"
+        new = refusal(
+            f"the keys of {place}",
+            call("list_extract", unknown, 1),
+            "does not appear in the sampled rows",
+            _SAMPLE_HINT,
+        )
         lenient = self._source.options.get("ignore_errors")
-        other = None if lenient else refusal(place, document, "is no object as in the sampled rows", _SAMPLE_HINT)
-        twice = document if lenient else refusal(place, document, "has a key twice", "ignore_errors => true takes one")
+        other = (
+            None if lenient else refusal(place, document, "is not an object, unlike in the sampled rows", _SAMPLE_HINT)
+        )
+        twice = (
+            document
+            if lenient
+            else refusal(place, document, "has a duplicate key", "set ignore_errors => true to use one of the values")
+        )
         checked = (
             CaseExpression(keys == expression(known), document)
             .when(call("json_type", document).isnotin(expression("OBJECT"), expression("NULL")), expression(other))
@@ -177,15 +188,18 @@ class Shape:
         """JSON values sort as text, so numbers among strings may not be sorted."""
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
         if is_mixed and self._ordered:
-            hint = "TRY_CAST to DOUBLE makes such a string NULL, and the option columns sets the type"
-            failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
+            hint = "use TRY_CAST to DOUBLE to turn such strings into NULL, or specify the type with the columns option"
+            failure = refusal(f"column {self._name!r}", value, "is a string among numbers", hint)
             return choose(call("prefix", value, '"'), failure, value)
         return value
 
     def _refuse_dates_as_text(self) -> None:
         if not self._dates.empty and (date := self._dates.best()) and not self._texts.best():
-            message = f"the column {self._name!r} of {self._source.files[0].path} has dates that would sort as text"
-            hint = f"say whether day or month is first, as in dateformat => '{date.formats[0].partition(' %H')[0]}'"
+            message = f"column {self._name!r} of {self._source.files[0].path} has dates that would be sorted as text"
+            hint = (
+                "specify whether the day or the month comes first, as in dateformat => "
+                f"'{date.formats[0].partition(' %H')[0]}'"
+            )
             raise Failure.INVALID_FILE.error(message, hint=hint)
 
     def _checks(self) -> int:
@@ -197,7 +211,9 @@ class Shape:
         value = self._parsed(text, str(self.structure()))
         documents = (call("to_json", value), call("json", text))
         whole = call("json_contains", *(call("regexp_replace", one, r"\.0\b", "", "g") for one in documents))
-        failure = refusal(f"the column {self._name!r}", text, "does not fit the type of the sampled rows", _SAMPLE_HINT)
+        failure = refusal(
+            f"column {self._name!r}", text, "does not fit the type inferred from the sampled rows", _SAMPLE_HINT
+        )
         return choose(~whole, failure, value)
 
     def _see_objects(self, objects: Sequence[dict[str, Any]]) -> None:
@@ -233,7 +249,9 @@ class Shape:
         return choose(entries.isnotnull(), packed)
 
     def _parsed(self, text: Expression, kind: str) -> Expression:
-        failure = refusal(f"the column {self._name!r}", text, "is not nested as in the sampled rows", _SAMPLE_HINT)
+        failure = refusal(
+            f"column {self._name!r}", text, "is nested differently than in the sampled rows", _SAMPLE_HINT
+        )
         parsed = call("json_transform", text, json.dumps(kind))
         if self._source.options.get("ignore_errors"):
             return parsed
@@ -244,9 +262,9 @@ class Shape:
         kind = "BOOLEAN" if self.kind is bool else common_type([candidates])
         name = self._name or "json"
         if self.kind is Fraction and kind == "VARCHAR":
-            why = "is among numbers that have more digits than a DOUBLE or a DECIMAL"
+            why = "is among numbers with too many digits for a DOUBLE or a DECIMAL"
             failure = refusal(
-                f"the column {name!r}", text, why, "the option columns can make it a DOUBLE and round them"
+                f"column {name!r}", text, why, "use the columns option to read it as a DOUBLE, which rounds the numbers"
             )
             return choose(text.isnotnull(), failure).cast(self._source.type_named("DOUBLE"))
         notation = BOOLEANS[0] if self.kind is bool else candidates.best(kind)

@@ -217,7 +217,7 @@ def _regional_dates(marks: str) -> Iterator[Notation]:
             type="DATE",
             pattern=f"(?:{short if mark == '/' else short.replace('0?', '0')}){_CLOCK}",  # 1.2.10 is a version
             formats=(mark.join(("%d", "%m", "%y")),),
-            doubt="looks like a date with a year of two digits",
+            doubt="looks like a date with a two-digit year",
         )
 
 
@@ -282,7 +282,9 @@ def temporal_notations(options: Options, marks: str) -> list[Notation]:
         stated.insert(bool(day), Notation(type=kind, formats=(instant,)))
     regional = list(_regional_dates(marks))
     if day:
-        regional = [replace(one, doubt="is among dates that do not all fit the option dateformat") for one in regional]
+        regional = [
+            replace(one, doubt="is among dates that do not all match the dateformat option") for one in regional
+        ]
     return [*stated, *_ISO, *regional]
 
 

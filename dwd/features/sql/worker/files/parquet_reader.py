@@ -36,7 +36,7 @@ _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), 
 _ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
 """Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
 _WIDE_DECIMAL = re.compile(r"decimal256\((?:39|[4-7]\d)")
-_APART_HINT = "read the files of each type with a read() of their own, cast the column, and use UNION ALL BY NAME"
+_APART_HINT = "read the files of each type with a separate read(), cast the column, and use UNION ALL BY NAME"
 
 _Schema = tuple[tuple[str, str], ...]
 """The name of each column in lower case, with its type."""
@@ -56,7 +56,7 @@ def bind_parquet(source: Source) -> None:
         if file not in schemas:
             for name, _ in sorted(expected.items() ^ set(_schema(source, file))):
                 if used is None or name in used:
-                    raise differs_from_sample(file, f"the column {name!r}")
+                    raise differs_from_sample(file, f"column {name!r}")
 
     urls = [source.query.files.add(file, partial(compare, file)) for file in source.files]
     options = source.given("binary_as_string", "file_row_number")
@@ -90,8 +90,8 @@ def _schema(source: Source, file: File) -> _Schema:
         raise Failure.INVALID_FILE.error(f"{file.path} has no valid Parquet footer") from None
     for name, kind in () if source.options.get("round_decimals") else schema:
         if _WIDE_DECIMAL.search(kind) and source.usage.needs(name):
-            message = f"the column {name!r} of {file.path} has more than 38 digits"
-            raise Failure.INVALID_FILE.error(message, hint="round_decimals => true reads it as a DOUBLE")
+            message = f"column {name!r} of {file.path} has more than 38 digits"
+            raise Failure.INVALID_FILE.error(message, hint="set round_decimals => true to read it as a DOUBLE")
     with suppress(pa.ArrowException, OSError, ValueError):  # DuckDB needs no such entry
         if arrow:
             written = pa.ipc.read_schema(pa.py_buffer(base64.b64decode(arrow[1] + b"==")))
@@ -126,7 +126,7 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
     for schema, file in {schema: file for file, schema in schemas.items()}.items():
         if len(dict(schema)) < len(schema):
             message = f"{file.path} has columns whose names differ only in case, and other files have other columns"
-            raise Failure.INVALID_FILE.error(message, hint="read it with a read() of its own")
+            raise Failure.INVALID_FILE.error(message, hint="read it with a separate read()")
         for name, kind in schema:
             kinds[name][kind] = file
     for name, files_by_kind in kinds.items():
@@ -147,7 +147,7 @@ def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, F
     found = [f"{kind} in {file.path}" for kind, file in files_by_kind.items() if kind != "null"]
     is_special = any(kind == "bool" or "duration[" in kind for kind in files_by_kind)
     if len(found) > 1 and is_special and source.usage.needs(name):
-        raise Failure.INVALID_FILE.error(f"the column {name!r} is {found[0]}, but {found[1]}", hint=_APART_HINT)
+        raise Failure.INVALID_FILE.error(f"column {name!r} is {found[0]}, but {found[1]}", hint=_APART_HINT)
 
 
 def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
@@ -187,7 +187,5 @@ def _widened(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Expre
     if own == common:
         return value
     same = call("list_contains", call("list_value", value.try_cast(common).try_cast(own)), value)
-    failure = refusal(
-        f"the column {name!r}", value, f"does not fit the type {common} that other files need", _APART_HINT
-    )
+    failure = refusal(f"column {name!r}", value, f"does not fit the type {common} that other files need", _APART_HINT)
     return choose(value.isnull() | same, value.cast(common), failure)

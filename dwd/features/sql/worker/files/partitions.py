@@ -31,7 +31,7 @@ def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
     if odd := next((file for file, one in zip(files, found, strict=True) if one.keys() != found[0].keys()), None):
         if declared or options.get("hive_partitioning"):
             message = f"{files[0].path} and {odd.path} have different partitions"
-            raise Failure.INVALID_READ.error(message, hint="match fewer files, or say hive_partitioning => false")
+            raise Failure.INVALID_READ.error(message, hint="match fewer files, or set hive_partitioning => false")
         return {}
     types = {
         key: declared.pop(key.lower(), "") or _type_of({unquote(one[key]) for one in found} - _NULLS)
@@ -39,7 +39,9 @@ def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
     }
     if declared:
         message = f"{files[0].path} has no partition {min(declared)!r}"
-        raise Failure.INVALID_READ.error(message, hint="hive_types takes the names of folders such as day=1")
+        raise Failure.INVALID_READ.error(
+            message, hint="in hive_types, use the partition names from folders such as day=1"
+        )
     return types
 
 

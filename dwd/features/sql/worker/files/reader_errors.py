@@ -14,24 +14,24 @@ HINT_MARK = "\nHint of read(): "
 _CSV_FILE = re.compile(rf"\n  file = {URL_PREFIX}(.*)")
 _CSV_LINE = re.compile(r"CSV Error on Line: (\d+)")
 _FIELDS = re.compile(r"Expected Number of Columns: (\d+) Found: (\d+)")
-_QUOTE_HINT = "say how values are quoted, such as quote => '' or escape => '\\'"
-LONG_LINE_HINT = f"raise max_line_size, or {_QUOTE_HINT}"
+_QUOTE_HINT = "specify how values are quoted, such as quote => '' or escape => '\\'"
+LONG_LINE_HINT = f"increase max_line_size, or {_QUOTE_HINT}"
 _OF_CSV = {
-    "Invalid unicode": ("is not UTF-8", ENCODING_HINT),
+    "Invalid unicode": ("is not valid UTF-8", ENCODING_HINT),
     "Maximum line size": ("is too long", LONG_LINE_HINT),
-    "unterminated quote": ("has a quote that does not end with its value", _QUOTE_HINT),
-    "invalid state": ("has a quote or a line end in a wrong place", _QUOTE_HINT),
+    "unterminated quote": ("has an unterminated quote", _QUOTE_HINT),
+    "invalid state": ("has a misplaced quote or line break", _QUOTE_HINT),
 }
 _SHORT_HINT = (
-    "null_padding => true fills short rows with NULL, comment => '#' skips comments, "
-    "and ignore_errors => true leaves such rows out"
+    "set null_padding => true to fill short rows with NULL, comment => '#' to skip comments, or ignore_errors "
+    "=> true to skip such rows"
 )
 _LONG_HINT = (
-    "quote values that hold the delimiter, or set delim, quote, skip or header; "
-    "ignore_errors => true leaves such rows out"
+    "quote values that contain the delimiter, or set delim, quote, skip or header; set ignore_errors => true "
+    "to skip such rows"
 )
 _JSON = re.compile(r"(?:Malformed JSON|JSON transform error) in file.*?(?=\s*(?:Try |\Z))", re.DOTALL)
-_JSON_HINT = "correct the file, or set columns; in JSON Lines, ignore_errors => true reads such a line as NULL"
+_JSON_HINT = "fix the file, or set columns; for JSON Lines, set ignore_errors => true to read such lines as NULL"
 
 
 def reader_error(text: str) -> DwError | None:
@@ -52,5 +52,5 @@ def _csv_cause(text: str) -> tuple[str, str] | None:
     if fields := _FIELDS.search(text):
         if int(fields[2]) < int(fields[1]):
             return f"has only {fields[2]} of {fields[1]} fields", _SHORT_HINT
-        return f"has more fields than the {fields[1]} of the table", _LONG_HINT
+        return f"has more than the expected {fields[1]} fields", _LONG_HINT
     return next((cause for words, cause in _OF_CSV.items() if words in text), None)

@@ -82,8 +82,8 @@ class Source:
         try:
             return self.query.connection.sqltype(name)
         except duckdb.Error:
-            hint = "name a type such as VARCHAR, BIGINT, DOUBLE, DECIMAL(18, 2) or DATE"
-            raise Failure.INVALID_READ.error(f"there is no type {name[:64]!r}", hint=hint) from None
+            hint = "specify a type such as VARCHAR, BIGINT, DOUBLE, DECIMAL(18, 2) or DATE"
+            raise Failure.INVALID_READ.error(f"unknown type {name[:64]!r}", hint=hint) from None
 
     def create_view(self, name: str, reader: str, urls: Sequence[str], options: Options) -> None:
         """Makes a view of one of DuckDB's readers."""
@@ -117,8 +117,8 @@ class Source:
         }
         if self.options.get("filename"):
             if "filename" in named:
-                message = f"{self.files[0].path} has a column 'filename' of its own"
-                raise Failure.INVALID_READ.error(message, hint="leave out the option filename")
+                message = f"{self.files[0].path} already has a column named 'filename'"
+                raise Failure.INVALID_READ.error(message, hint="omit the filename option")
             named["filename"] = call("regexp_replace", col(FILE_COLUMN), URL_PREFIX, f"{SCHEME}://").alias("filename")
         named |= {key.lower(): col(key) for key in self.partitions}
         return scan.select(*named.values())
@@ -151,7 +151,7 @@ class Source:
 
 def differs_from_sample(file: File, what: str) -> DwError:
     message = f"{file.path} differs from the sampled files in {what}"
-    return Failure.INVALID_FILE.error(message, hint="union_by_name => true takes the columns from every file")
+    return Failure.INVALID_FILE.error(message, hint="set union_by_name => true to combine the columns of all files")
 
 
 def unique_names(names: Iterable[str]) -> list[str]:

@@ -155,7 +155,7 @@ class OpenStream:
 
     def seek(self, position: int) -> int:
         if position:
-            raise OSError("a stream can only go back to its start")
+            raise OSError("a stream can only seek to its start")
         self._blocks, self._rest, self._position = self._frame(), b"", 0
         return 0
 

@@ -58,7 +58,9 @@ class TextCopyEncoder:
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         names, forced = relation.columns, set(self._options.force_quote)
         if unknown := forced - {"*", *names}:
-            raise Failure.NO_SUCH_COLUMN.error(f"FORCE_QUOTE names {min(unknown)[:64]!r}, which is not copied")
+            raise Failure.NO_SUCH_COLUMN.error(
+                f"FORCE_QUOTE column {min(unknown)[:64]!r} is not among the copied columns"
+            )
         self._forced = {index for index, name in enumerate(names) if forced & {"*", name}}
         if self._options.header:
             self._header = self._lines([pa.array([name], pa.binary()) for name in names], ())

@@ -48,7 +48,7 @@ def read_placeholders(text: str) -> list[Edit]:
 def require_named_columns(checked: Checked) -> None:
     """A star would list the columns of a placeholder."""
     if any(node.get("class") == "STAR" for node in nodes(checked.tree)):
-        message = "the columns of read() are not known before its parameters have values"
+        message = "the columns of read() are unknown until its parameters have values"
         hint = "name and cast the columns, as in SELECT id::bigint FROM read($1), or query a view"
         raise Failure.INVALID_READ.error(message, hint=hint)
 

@@ -166,7 +166,9 @@ def _numeric(text: str) -> bytes:
 def _interval(text: str) -> bytes:
     found = _INTERVAL.fullmatch(text)
     if found is None:
-        raise Failure.OUT_OF_RANGE.error("an interval has no binary form", hint="cast it to text")
+        raise Failure.OUT_OF_RANGE.error(
+            "an interval cannot be represented in the binary format", hint="cast it to text"
+        )
     years, months, days, sign, hours, minutes, seconds, fraction = found.groups("0")
     microseconds = ((int(hours) * 60 + int(minutes)) * 60 + int(seconds)) * 1_000_000 + int(fraction.ljust(6, "0"))
     return struct.pack("!qii", -microseconds if sign == "-" else microseconds, int(days), 12 * int(years) + int(months))

@@ -60,7 +60,7 @@ def _words(column: str, values: Range) -> str:
     if values.is_point:
         return f"is {shown(first)}"
     if column != "time" and values == beginning(first):
-        return f"begins with {shown(first)}"
+        return f"starts with {shown(first)}"
     start = f"after {shown(first[:-1])}" if column != "time" and first.endswith(b"\0") else f"from {shown(first)}"
     stop = f"through {shown(end[:-1])}" if column != "time" and end.endswith(b"\0") else f"before {shown(end)}"
     return " ".join(words for words, wanted in ((start, first), (stop, end != LAST)) if wanted)

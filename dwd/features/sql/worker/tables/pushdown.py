@@ -154,5 +154,5 @@ def _named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
     found = {one.first.decode(errors="replace") for _, ranges, _ in tests for one in ranges if one.is_point}
     names = sorted(filter(may_be_bucket, found))
     if len(names) > NAMED_MAX:
-        raise Failure.TOO_COMPLEX.error(f"the query names more than {NAMED_MAX} buckets", hint="use LIKE, or a join")
+        raise Failure.TOO_COMPLEX.error(f"the query lists more than {NAMED_MAX} buckets", hint="use LIKE or a join")
     return tuple(names)

@@ -116,7 +116,7 @@ def ordinal_of(stateful_set: str, node: str) -> int:
     if owner != stateful_set or not (number.isascii() and number.isdigit()):
         raise InvalidArgument(
             "kubernetes.foreign",
-            f"node {node} is no pod of the StatefulSet {stateful_set}",
+            f"node {node} is not a pod of StatefulSet {stateful_set}",
             hint="remove the node, or upgrade with another method",
         )
     return int(number)
@@ -128,5 +128,7 @@ def _split(image: str) -> tuple[str, Release]:
         return repository, Release.parse(tag)
     except InvalidArgument:
         raise InvalidArgument(
-            "kubernetes.image_tag", f"the tag of the image {image} is no release", hint="tag images like dwd:1.1.0"
+            "kubernetes.image_tag",
+            f"the tag of image {image} is not a release number",
+            hint="tag images like dwd:1.1.0",
         ) from None

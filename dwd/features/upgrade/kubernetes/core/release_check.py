@@ -46,8 +46,8 @@ def addition(pod: Document, image: str) -> Document:
     if count >= EXAMINATIONS_MAX:
         raise SafetyRefused(
             "kubernetes.examined_often",
-            f"pod {metadata['name']} has examined {count} images, and has room for no more",
-            hint=f"`kubectl delete pod {metadata['name']}` replaces it",
+            f"pod {metadata['name']} has reached its limit of {count} image checks",
+            hint=f"run `kubectl delete pod {metadata['name']}` to replace the pod",
         )
     container: Document = {
         "name": f"{PREFIX}{count + 1}",
@@ -65,8 +65,8 @@ def answer(pod: Document, container: str, image: str) -> Fitness | None:
     if (reason := state.get("waiting", {}).get("reason")) in _NO_IMAGE:
         raise NotFound(
             "kubernetes.no_image",
-            f"the machine of {name} cannot pull {image}: {reason}",
-            hint=f"push the image; `kubectl describe pod {name}` says more",
+            f"the host of {name} cannot pull {image}: {reason}",
+            hint=f"push the image; run `kubectl describe pod {name}` for details",
         )
     if "terminated" not in state:
         return None
@@ -75,7 +75,7 @@ def answer(pod: Document, container: str, image: str) -> Fitness | None:
     except Corrupt:
         raise Corrupt(
             "kubernetes.no_report",
-            f"{image} ended with code {state['terminated'].get('exitCode')} in {name}, and gave no report",
+            f"{image} exited with code {state['terminated'].get('exitCode')} in {name} without a report",
             hint=f"see `kubectl logs {name} -c {container}`",
         ) from None
 
@@ -86,7 +86,7 @@ def report(fitness: Fitness) -> bytes:
     shown, rest = len(faults), list[str]()
     while len(text := to_json(replace(fitness, faults=(*faults[:shown], *rest)))) > REPORT_BYTES_MAX and shown:
         shown -= 1
-        rest = [f"it has {len(faults) - shown} more faults"]
+        rest = [f"and {len(faults) - shown} more problems"]
     return text
 
 

@@ -30,7 +30,7 @@ def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: R
         raise NotFound(
             "kubernetes.scaled_away",
             f"the StatefulSet has {found.replicas} replicas, so {found.name}-{ordinal} has no pod",
-            hint=f"raise `replicas`, or say `dwctl node remove {found.name}-{ordinal}`",
+            hint=f"increase `replicas`, or run `dwctl node remove {found.name}-{ordinal}`",
         )
     others = sorted(number for number, pod in pods.items() if number != ordinal and pod.release != release)
     own = pods.get(ordinal)
@@ -42,7 +42,10 @@ def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: R
         raise SafetyRefused(
             "kubernetes.out_of_order",
             f"{found.name}-{others[-1]} would be replaced together with {found.name}-{ordinal}",
-            hint="pods are upgraded from the highest ordinal down; lower `replicas` past those that are no nodes",
+            hint=(
+                "pods are upgraded from the highest ordinal down; reduce `replicas` to remove pods that are not "
+                "cluster nodes"
+            ),
         )
     partition = min(ordinal, found.partition or 0) if found.release == release else ordinal
     return Switch(changes=_changes(found, release, partition), delete=None)

@@ -25,8 +25,8 @@ def require_consent(consent: Consent, target: str, *, asker: Region, own: Region
     if asker.number != own.number and consent.target != target:
         raise PermissionDenied(
             "upgrade.not_allowed",
-            f"region {own.name} does not let other regions upgrade it to {target}",
-            hint=f"an admin of {own.name} allows it: `dwctl upgrade regions allow {target}`",
+            f"region {own.name} does not allow other regions to upgrade it to {target}",
+            hint=f"an admin of {own.name} must run `dwctl upgrade regions allow {target}`",
         )
 
 
@@ -36,8 +36,8 @@ def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, o
         flags = " ".join(f"--waive {check[:40]}" for check in waived[:16])
         raise PermissionDenied(
             "upgrade.not_allowed",
-            f"region {own.name} does not let other regions waive these checks",
-            hint=f"an admin of {own.name} allows it: `dwctl upgrade regions allow {consent.target} {flags}`",
+            f"region {own.name} does not allow other regions to waive these checks",
+            hint=f"an admin of {own.name} must run `dwctl upgrade regions allow {consent.target} {flags}`",
         )
 
 
@@ -47,10 +47,10 @@ def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, a
     require_consent(consent, warrant.target, asker=asker, own=own)
     if old is not None and old.region == asker.name:
         if (warrant.job, warrant.epoch) < (old.warrant.job, old.warrant.epoch):
-            raise Conflict(SUPERSEDED, f"region {own.name} has heard a later runner")
+            raise Conflict(SUPERSEDED, f"region {own.name} has already been contacted by a newer job runner")
         if warrant.job == old.warrant.job and old.ended:
-            message = f"region {own.name} was taken out of this upgrade"
-            raise Conflict("upgrade.withdrawn", message, hint="start the upgrade of regions anew")
+            message = f"region {own.name} was withdrawn from this upgrade"
+            raise Conflict("upgrade.withdrawn", message, hint="start the multi-region upgrade again")
         if warrant.job == old.warrant.job:
             return replace(old, warrant=warrant)
     elif old is not None and not old.ended:
@@ -65,7 +65,7 @@ def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, a
 def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
     """Tallies are kept by the minute. The one in which the weight fell is never judged: it holds the misses before."""
     if not 0 <= percent <= FULL:
-        raise InvalidArgument("upgrade.weight", f"a weight is from 0 to {FULL} percent")
+        raise InvalidArgument("upgrade.weight", f"a weight must be between 0 and {FULL} percent")
     if percent == claim.percent:
         return claim
     minute = now_ms // 1000 // MINUTE * MINUTE

@@ -42,16 +42,20 @@ def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     roll = {name: value for name, value in arguments.items() if name not in _OWN}
     spec = parse_spec(roll)
     if spec.canary:
-        raise bad_arguments("an upgrade of regions takes no canary", "each region chooses its own")
+        raise bad_arguments(
+            "a multi-region upgrade does not accept a canary", "omit the canary; each region chooses its own"
+        )
     hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
     if hold is None or hold > DAY_SECONDS:
-        raise bad_arguments("hold is out of range", f"give 0 to {DAY_SECONDS} seconds")
+        raise bad_arguments("hold is out of range", f"specify 0 to {DAY_SECONDS} seconds")
     gates = set(_words(arguments.get("approve", GATES)))
     if gates != {"none"} and not (gates and gates <= set(map(str, RAMP_WEIGHTS))):
-        raise bad_arguments("there is no such weight", f"approve some of {', '.join(map(str, RAMP_WEIGHTS))}, or none")
+        raise bad_arguments(
+            "invalid weight to approve", f"specify one or more of {', '.join(map(str, RAMP_WEIGHTS))}, or none"
+        )
     regions = _words(arguments.get("regions", ""))
     if len(set(regions)) < len(regions):
-        raise bad_arguments("a region is named twice", "name each once, in the order of their turns")
+        raise bad_arguments("a region is listed twice", "list each region once, in upgrade order")
     return RolloutSpec(
         target=spec.target,
         regions=regions,

@@ -50,7 +50,7 @@ def approved(rollout: RegionalRollout, region: str, approval: Approval) -> Regio
     if leg is None or not leg.awaits or leg.awaits != approval.percent:
         raise Conflict(
             "upgrade.not_awaited",
-            f"nothing waits for an approval of {approval.percent} % for region {region[:64]}",
-            hint="`dwctl upgrade regions status` shows what does",
+            f"no approval of {approval.percent} % is pending for region {region[:64]}",
+            hint="run `dwctl upgrade regions status` to see pending approvals",
         )
     return rollout.with_leg(replace(leg, awaits=0, approvals=(*leg.approvals, approval)))

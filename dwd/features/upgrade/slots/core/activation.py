@@ -73,7 +73,7 @@ def crashed(activation: ActivationRecord, how: str) -> ActivationRecord:
     counted = replace(counted, strikes=activation.strikes + 1)
     if counted.strikes < STRIKES_MAX:
         return counted
-    return given_up(counted, f"ended {counted.strikes} times, last with {how}")
+    return given_up(counted, f"crashed {counted.strikes} times, most recently with {how}")
 
 
 def given_up(activation: ActivationRecord, why: str) -> ActivationRecord:

@@ -56,17 +56,19 @@ def verified(encoded: bytes, signature: bytes, trusted: Mapping[str, bytes]) -> 
     if signer is None:
         raise PermissionDenied(
             "slot.bad_signature",
-            f"no trusted key has signed this artefact; trusted here: {', '.join(trusted) or 'none'}",
-            hint="fetch it anew, or trust its maker's key with `dwd slot trust FILE.pub`",
+            f"the artifact is not signed by a trusted key; trusted keys: {', '.join(trusted) or 'none'}",
+            hint="download it again, or trust the publisher's key with `dwd slot trust FILE.pub`",
         )
     if (form := from_json(_Head, encoded).format) != FORMAT:
         raise VersionRefused(
             "slot.format",
-            f"the artefact has format {form}, and this dwd reads {FORMAT}",
-            hint="install it with the dwd of the newest slot",
+            f"the artifact has format {form}, but this dwd supports format {FORMAT}",
+            hint="install it with the dwd binary of the newest slot",
         )
     manifest = from_json(Manifest, encoded)
     Release.parse(manifest.release)
     if not 0 < len(manifest.wheels) <= WHEELS_MAX or not all(_WHEEL_NAME.fullmatch(w.name) for w in manifest.wheels):
-        raise Corrupt("slot.damaged", "the manifest is no list of wheels", hint="pack the artefact anew")
+        raise Corrupt(
+            "slot.damaged", "the manifest does not contain a valid list of wheels", hint="pack the artifact again"
+        )
     return manifest, signer

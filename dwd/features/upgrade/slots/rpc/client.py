@@ -64,6 +64,6 @@ class SupervisorClient:
         except (Unavailable, DeadlineExceeded) as error:
             raise Unavailable(
                 "slot.no_supervisor",
-                f"no supervisor answers at {self._address}: {error.message}",
-                hint="run the node by `dwd slot run`, and let the other nodes reach that port",
+                f"no supervisor is responding at {self._address}: {error.message}",
+                hint="start the node with `dwd slot run`, and allow the other nodes to reach that port",
             ) from error

@@ -33,8 +33,11 @@ class MembersOnly:
 
     def check(self, peer: Peer, method: str) -> None:
         if peer.kind is not PeerKind.NODE or peer.node_id not in self._members():
-            hint = "a supervisor obeys the nodes of its cluster; use `dwctl upgrade`, or `dwd slot` on the node"
-            raise PermissionDenied("slot.members_only", f"{peer} may not call {method}", hint=hint)
+            hint = (
+                "a supervisor accepts requests only from nodes of its cluster; use `dwctl upgrade`, or `dwd slot` "
+                "on the node"
+            )
+            raise PermissionDenied("slot.members_only", f"{peer} is not allowed to call {method}", hint=hint)
 
 
 class SupervisorServicer(wire.SupervisorServicer):
@@ -66,6 +69,6 @@ class SupervisorServicer(wire.SupervisorServicer):
 
     async def Switch(self, request: pb.SwitchRequest, context: Context) -> pb.SwitchReply:
         release = Release.parse(request.release)
-        _log.info("ordered to switch", release=str(release), by=str(peer_of(context)))
+        _log.info("release switch requested", release=str(release), by=str(peer_of(context)))
         self._supervisor.switch(release)
         return pb.SwitchReply()
