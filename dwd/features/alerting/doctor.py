@@ -35,8 +35,8 @@ async def _gather(context: FeatureContext) -> Alerting:
 
 @check(
     "no-alert-channel",
-    "Alerts reach nobody",
-    "A failure is noticed only when somebody looks, or when a second one follows.",
+    "Alerts are not sent to anyone",
+    "Failures go unnoticed until someone checks the cluster or a second failure causes an outage.",
     SOURCE,
 )
 def no_alert_channel(facts: Facts) -> Iterator[DoctorFinding]:
@@ -46,23 +46,23 @@ def no_alert_channel(facts: Facts) -> Iterator[DoctorFinding]:
         finding = warning if facts.objects else advice
         yield finding(
             "cluster",
-            "there is no channel for alerts",
+            "no alert channel is configured",
             "dwctl alert channels add pager pagerduty --secret-file key.txt",
         )
     elif alerting.unheard:
-        evidence = f"no channel takes the critical alerts of {first_few(alerting.unheard, 3)}"
+        evidence = f"no channel receives the critical alerts of {first_few(alerting.unheard, 3)}"
         yield warning("cluster", evidence, "dwctl alert channels list")
 
 
 @check(
     "undelivered-alerts",
-    "Messages about alerts were given up",
-    "Whoever relies on the channel has missed an alert, or still sees one that is over.",
+    "Alert notifications could not be delivered",
+    "Recipients have missed an alert, or still see one that is resolved.",
     SOURCE,
 )
 def undelivered_alerts(facts: Facts) -> Iterator[DoctorFinding]:
     for channel, count in facts.of_features[SOURCE].dead_letters.items() if SOURCE in facts.of_features else ():
-        evidence = f"it has {counted(count, 'dead letter')}"
+        evidence = f"{counted(count, 'dead letter')} in the outbox"
         yield warning(f"channel {channel}", evidence, f"dwctl alert outbox list --channel {channel}")
 
 

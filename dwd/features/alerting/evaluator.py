@@ -117,7 +117,5 @@ async def _judge(rule: Rule, readings: Readings, failures: dict[Span, str]) -> C
             return rule.condition.judge(readings)
         return await asyncio.to_thread(rule.condition.judge, readings)  # days of thousands of devices take long
     except Exception as error:  # noqa: BLE001 - one rule that trips over its numbers must not silence all others
-        _log.exception("a rule met an unexpected error", rule=rule.name)
-        return ConditionResult(
-            doubts=(MissingData(reason=f"it met an unexpected {type(error).__name__}; see the log"),)
-        )
+        _log.exception("unexpected error in an alert rule", rule=rule.name)
+        return ConditionResult(doubts=(MissingData(reason=f"unexpected {type(error).__name__}; see the log"),))

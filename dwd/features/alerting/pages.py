@@ -21,8 +21,8 @@ def _matchers(text: str) -> list[str]:
     try:
         return shlex.split(text)
     except ValueError:
-        hint = "write matchers like rule=NodeDown node=n2"
-        raise InvalidArgument("console.matchers", "a quotation mark is not closed", hint=hint) from None
+        hint = "use the form rule=NodeDown node=n2"
+        raise InvalidArgument("console.matchers", "unclosed quotation mark", hint=hint) from None
 
 
 async def _open(view: View) -> Values:
@@ -56,13 +56,13 @@ async def _alert_page(view: View) -> Values:
 
 async def _resolve(view: View, form: Arguments) -> Done:
     await view.call("Alerts/ResolveAlerts", ids=[form["id"]])
-    return Done(message=f"Alert {form['id']} is resolved. It fires anew if its condition still holds.")
+    return Done(message=f"Alert {form['id']} is resolved. It will fire again if its condition is still true.")
 
 
 async def _silence(view: View, form: Arguments) -> Done:
     seconds, matchers = parse_duration(form["duration"]), _matchers(form["matchers"])
     made = await view.call("Alerts/AddSilence", matchers=matchers, seconds=seconds, comment=form["comment"])
-    return Done(message=f"Silence {made.id} lasts for {format_duration(seconds)}.")
+    return Done(message=f"Silence {made.id} was created for {format_duration(seconds)}.")
 
 
 async def _end_silence(view: View, form: Arguments) -> Done:

@@ -44,14 +44,18 @@ def explained(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
 def _of_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     rule = in_force(snapshot.config.rules, snapshot.stored.tunings).get(alert.rule)
     if rule is None:
-        yield Reason(about="its end", waits_for="the leader of control, because its rule is disabled")
+        yield Reason(about="resolution", waits_for="the control group leader, because the rule is disabled")
     elif alert.clear_steady_ms is not None:
-        yield Reason(about="its end", waits_for=f"its cause to stay away for {format_duration(rule.clear_seconds)}")
+        yield Reason(
+            about="resolution", waits_for=f"the condition to stay clear for {format_duration(rule.clear_seconds)}"
+        )
     else:
         if alert.state is State.PENDING:
-            yield Reason(about="its firing", waits_for=f"its cause to last {format_duration(rule.for_seconds)}")
-        what = f"its cause to go away: {alert.explanation.removesuffix('.')}"
-        yield Reason(about="its end", waits_for=what, next=rule.command_of(alert.labels))
+            yield Reason(
+                about="the pending alert", waits_for=f"the condition to last {format_duration(rule.for_seconds)}"
+            )
+        what = f"the condition to clear: {alert.explanation.removesuffix('.')}"
+        yield Reason(about="resolution", waits_for=what, next=rule.command_of(alert.labels))
 
 
 def _of_people(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
@@ -61,18 +65,18 @@ def _of_people(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     for one in snapshot.stored.deliveries.values():
         if incident is not None and one.dedup_key == incident.dedup_key and one.error:
             refused = one.dead and not one.due_steady_ms
-            what = f"{'an operator, for it was given up' if refused else 'another attempt'}: {one.error}"
-            yield Reason(about=f"its delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
+            what = f"{'an operator, because it failed permanently' if refused else 'a retry'}: {one.error}"
+            yield Reason(about=f"delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
     if alert.state is not State.FIRING:
         return
     if muted := snapshot.muting.reason(alert):
         after = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
-        yield Reason(about="its notification", waits_for=f"the end of {muted}", next=after)
+        yield Reason(about="the notification", waits_for=f"{muted} to end", next=after)
     elif incident is None:
-        yield Reason(about="its notification", waits_for="a channel that takes it", next="dwctl alert channels list")
+        yield Reason(about="the notification", waits_for="a matching channel", next="dwctl alert channels list")
     else:
         told = f"; sent to {', '.join(incident.told)}" if incident.told else ""
-        yield Reason(about="it", waits_for=f"somebody to acknowledge it{told}", next=f"dwctl alert ack {alert.name}")
+        yield Reason(about="the alert", waits_for=f"acknowledgment{told}", next=f"dwctl alert ack {alert.name}")
 
 
 FINDERS = {"alert": explain}

@@ -13,61 +13,84 @@ RULES = (
     Rule(
         name="AuditTrailBehind",
         condition=Threshold(
-            level("dwd.audit.behind", NODE, unit=Unit.SECONDS), Is.ABOVE, 15, "The oldest act has waited for {value}"
+            level("dwd.audit.behind", NODE, unit=Unit.SECONDS),
+            Is.ABOVE,
+            15,
+            "The oldest pending audit event is {value} old",
         ),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=30,
-        summary="The audit trail does not take the acts of {node}",
-        meaning="The trail's group has no quorum, the node is cut off from it, or it cannot keep up.",
-        impact="Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.",
-        diagnosis="See which voters of the group do not answer, and whether their disks are full.",
+        summary="{node} cannot write events to the audit log",
+        meaning="The audit log's Raft group has no quorum or cannot keep up, or the node is partitioned from it.",
+        impact=(
+            "Requests that require strict auditing are rejected. Other events are queued in the node's spool "
+            "until it is full."
+        ),
+        diagnosis="Check which voters of the group are unreachable, and whether their disks are full.",
         command=f"dwctl raft status {AUDIT_GROUP}",
-        mitigation="Start the missing nodes, or mend the network. Do not remove this node while its acts wait.",
+        mitigation=(
+            "Start the missing nodes or fix the network. Do not remove this node while it has pending audit events."
+        ),
         runbook=_RUNBOOK,
     ),
     Rule(
         name="AuditTrailFull",
         condition=Threshold(
-            level("dwd.audit.full", NODE), Is.ABOVE, 0, "Level {value}: 1 is anonymous access, 2 is all"
+            level("dwd.audit.full", NODE),
+            Is.ABOVE,
+            0,
+            "Level {value} (1: anonymous requests are rejected, 2: all requests are rejected)",
         ),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="{node} refuses audited requests: the audit trail lacks space",
-        meaning="The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata.",
-        impact="Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.",
-        diagnosis="See which node is short of what, and which bucket makes most records.",
+        summary="{node} is rejecting audited requests because the audit log is low on space",
+        meaning=(
+            "The audit log is near or at `audit.quota`, or the free space on a data disk is close to the metadata "
+            "reserve."
+        ),
+        impact=(
+            "Audited buckets first reject anonymous and presigned requests, and then all requests. Other buckets "
+            "are not affected."
+        ),
+        diagnosis="Check which limit each node has reached, and which bucket generates the most records.",
         command="dwctl audit status",
-        mitigation="Free the disk, raise `audit.quota`, lower `audit.hot_period`, or audit less of that bucket.",
+        mitigation="Free disk space, raise `audit.quota`, lower `audit.hot_period`, or lower the bucket's audit level.",
         runbook=_RUNBOOK,
     ),
     Rule(
         name="AuditGap",
-        condition=Rate(gain("dwd.audit.lost", NODE, seconds=HOUR), 1, "Acts that were lost: {value}"),
+        condition=Rate(gain("dwd.audit.lost", NODE, seconds=HOUR), 1, "Lost audit events: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
-        summary="Acts on {node} are missing from the audit trail",
-        meaning="The node's spool overflowed while the trail was unavailable, or a file of the spool was damaged.",
-        impact="Those acts are gone. The trail gets a record `audit:ActsLost`, which says how many, and since when.",
-        diagnosis="See whether the trail is still unavailable, and whether the node's disk is full.",
+        summary="Events from {node} are missing from the audit log",
+        meaning="The node's spool overflowed while the audit log was unavailable, or a spool file was corrupt.",
+        impact="The events are permanently lost. An `audit:ActsLost` record shows how many were lost and since when.",
+        diagnosis="Check whether the audit log is still unavailable, and whether the node's disk is full.",
         command="dwctl status",
-        mitigation="Bring the trail back. Then tell whoever answers for compliance about the gap.",
+        mitigation="Make the audit log available again, then report the gap to your compliance owner.",
         runbook=_RUNBOOK,
     ),
     Rule(
         name="AuditChainBroken",
-        condition=Rate(gain("dwd.audit.chain_breaks", NODE, seconds=HOUR), 1, "Times that it found one: {value}"),
+        condition=Rate(gain("dwd.audit.chain_breaks", NODE, seconds=HOUR), 1, "Failed integrity checks: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
-        summary="{node} has found a replica of the audit trail that is wrong",
-        meaning="A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot.",
-        impact="Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.",
-        diagnosis="See which replica is quarantined. The trail names it in a record `audit:ReplicaWrong`.",
+        summary="{node} detected a corrupt audit log replica",
+        meaning=(
+            "A replica's records break the hash chain or differ from the other replicas. They were tampered with "
+            "or corrupted."
+        ),
+        impact="Reads skip the replica while it is rebuilt. A group with a single voter has no other copy.",
+        diagnosis="Find the quarantined replica. An `audit:ReplicaWrong` record identifies it.",
         command=f"dwctl raft status {AUDIT_GROUP}",
-        mitigation="Treat it as an intrusion on that machine until a faulty disk is proven. Verify an export.",
+        mitigation=(
+            "Treat this as an intrusion on that machine unless you can confirm a disk fault. Export the audit log "
+            "and verify it."
+        ),
         runbook=_RUNBOOK,
     ),
     Rule(
@@ -76,18 +99,21 @@ RULES = (
             level("dwd.audit.anchor.behind", "anchor", unit=Unit.SECONDS),
             Is.ABOVE,
             3 * HOUR,
-            "The oldest root that it lacks has waited for {value}",
+            "The oldest unanchored root is {value} old",
         ),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=MINUTE,
-        summary="The anchor {anchor} of the audit trail is behind",
-        meaning="The anchor cannot be reached, or it refuses the trail's roots.",
-        impact="The trail goes on. But this anchor would not show it if the newest records were rewritten.",
-        diagnosis="Read the anchor's trouble.",
+        summary="Audit log anchor {anchor} is lagging",
+        meaning="The anchor is unreachable or rejects the audit log's signed roots.",
+        impact="Auditing continues, but this anchor would not reveal tampering with the most recent records.",
+        diagnosis="Check the anchor's last error.",
         command="dwctl audit status",
-        mitigation="Remove the cause, and it catches up. If it holds another root, verify the trail.",
+        mitigation=(
+            "Fix the cause; the anchor then catches up automatically. If the anchor has a conflicting root, "
+            "verify the audit log."
+        ),
         runbook="docs/how-to/audit-log.md#retain-the-audit-log",
     ),
 )
-SECTIONS = {"Audit trail": RULES}
+SECTIONS = {"Audit log": RULES}

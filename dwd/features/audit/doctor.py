@@ -12,17 +12,17 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 
 @check(
     "audit-gap",
-    "Acts do not reach the audit trail",
-    "Access that must be audited first is refused, and the trail lacks what was lost.",
+    "Events are not reaching the audit log",
+    "Requests that require strict auditing are rejected, and lost events leave gaps in the audit log.",
     Source.STATUS,
 )
 def audit_gap(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.nodes:
         if node.audit_waiting is not None:
-            evidence = f"the trail does not answer it, and its spool holds {counted(node.audit_waiting, 'act')}"
+            evidence = f"the audit log is not responding; the node has spooled {counted(node.audit_waiting, 'event')}"
             yield critical(node.name, evidence, f"dwctl raft status {AUDIT_GROUP}")
         if node.audit_lost:
-            evidence = f"it has lost {counted(node.audit_lost, 'act')} since it started"
+            evidence = f"{counted(node.audit_lost, 'audit event')} lost since the daemon started"
             yield warning(node.name, evidence, "dwctl audit query --action audit:ActsLost")
 
 

@@ -48,7 +48,7 @@ async def _record(view: View) -> Values:
     sequence = view.arguments.number("record")
     found = await view.call("Audit/QueryAudit", cursor=sequence, limit=1)
     if not found.records or found.records[0].sequence != sequence:
-        raise NotFound("audit.no_such_record", f"the trail has no record {sequence}")
+        raise NotFound("audit.no_such_record", f"audit record {sequence} not found")
     return {"one": found.records[0]}
 
 

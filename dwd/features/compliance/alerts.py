@@ -8,33 +8,36 @@ RULES = (
     Rule(
         name="ComplianceViolated",
         condition=Threshold(
-            level("dwd.compliance.violated", "framework", of_leader=True), Is.ABOVE, 0, "Checks: {value}"
+            level("dwd.compliance.violated", "framework", of_leader=True), Is.ABOVE, 0, "Violated checks: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=0,
-        summary="A check of {framework} is violated",
-        meaning="Something that an enabled framework demands does not hold, or a self-test was not refused.",
-        impact="Every report over this time shows the violation, from when it was found until it is mended.",
-        diagnosis="See which check it is, since when, and why.",
+        summary="A {framework} compliance check is violated",
+        meaning="A requirement of an enabled framework is not met, or a forbidden self-test request was not rejected.",
+        impact="Every report that covers this period shows the violation, from its detection until it is fixed.",
+        diagnosis="Find the violated check, the reason and the start time.",
         command="dwctl compliance status",
-        mitigation="Take the step that the status names, then run `dwctl compliance test`.",
+        mitigation="Follow the hint in the status output, then run `dwctl compliance test`.",
         runbook="docs/how-to/compliance.md#enforce-a-framework",
     ),
     Rule(
         name="BreakGlassUsed",
         condition=Threshold(
-            level("dwd.compliance.break_glass.unreviewed", of_leader=True), Is.ABOVE, 0, "Uses: {value}"
+            level("dwd.compliance.break_glass.unreviewed", of_leader=True), Is.ABOVE, 0, "Unreviewed uses: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=0,
         summary="Emergency access to health information was opened",
-        meaning="Somebody got access without a grant, and nobody else has reviewed it yet.",
-        impact="Three days after its end, a use without a review violates HIPAA's check of emergency access.",
-        diagnosis="See who it was, and why. The audit trail has what they did.",
+        meaning="Someone used break-glass access instead of a grant, and no one else has reviewed it yet.",
+        impact=(
+            "If the access is not reviewed within three days after it ends, the HIPAA emergency access check is "
+            "violated."
+        ),
+        diagnosis="Check who used the access and why. The audit log shows what they did.",
         command="dwctl compliance break-glass list",
-        mitigation="Have another admin or an auditor review it. That also ends it.",
+        mitigation="Ask another admin or an auditor to review it. The review also ends the access.",
         runbook="docs/how-to/compliance.md#give-emergency-access",
     ),
 )

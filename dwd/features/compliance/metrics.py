@@ -4,21 +4,21 @@ from dwd.runtime.observability.metrics import Audience, counter, gauge
 
 REFUSED = counter(
     "dwd.compliance.refused",
-    "Requests that an enforcer refused, without those of self-tests",
+    "Requests rejected by compliance enforcement, excluding self-tests",
     "{request}",
     labels=("check",),
     needed_by=Audience.OWNERS,
 )
 VIOLATED = gauge(
     "dwd.compliance.violated",
-    "Checks of a framework that are violated, counted in each scope; from control's leader",
+    "Violated checks of a framework, counted per scope; reported by the control group leader",
     "{check}",
     labels=("framework",),
     needed_by=Audience.ON_CALL,
 )
 UNREVIEWED = gauge(
     "dwd.compliance.break_glass.unreviewed",
-    "Uses of emergency access that nobody has reviewed; from control's leader",
+    "Unreviewed uses of emergency access; reported by the control group leader",
     "{use}",
     labels=(),
     needed_by=Audience.ON_CALL,

@@ -65,12 +65,12 @@ async def _open_review(view: View, form: Arguments) -> Done:
 
 async def _attest(view: View, form: Arguments) -> Done:
     await view.call("AccessReviews/AttestAccess", holders=[form["holder"]])
-    return Done(message=f"The access of {form['holder']} is attested.")
+    return Done(message=f"Access for {form['holder']} is attested.")
 
 
 async def _expire(view: View, form: Arguments) -> Done:
     (entry,) = (await view.call("AccessReviews/ExpireAccess", holders=[form["holder"]])).entries
-    return Done(message=f"The access of {entry.holder} is {entry.decision}.")
+    return Done(message=f"Access for {entry.holder} is {entry.decision}.")
 
 
 async def _open_incident(view: View, form: Arguments) -> Done:
@@ -84,7 +84,7 @@ async def _incident(view: View) -> Values:
 
 async def _note(view: View, form: Arguments) -> Done:
     await view.call("Incidents/UpdateIncident", id=view.arguments["incident"], note=form["note"], status=form["status"])
-    return Done(message="The note is in the time line.")
+    return Done(message="The note was added to the timeline.")
 
 
 async def _close(view: View, form: Arguments) -> Done:

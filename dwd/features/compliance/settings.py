@@ -20,7 +20,7 @@ class MaskedNumbers(Kind[tuple[str, ...]]):
 
     @property
     def allowed(self) -> str:
-        return f"up to {ALLOWED_MAX} masked numbers with commas, such as 411111******1111,490000**********"
+        return f"up to {ALLOWED_MAX} comma-separated masked numbers, such as 411111******1111,490000**********"
 
     def parse(self, text: str) -> tuple[str, ...]:
         numbers = tuple(one.strip() for one in text.split(","))
@@ -37,43 +37,52 @@ DETECT_PERCENT = Setting(
     kind=Whole(least=0, most=100, unit="percent"),
     default=0,
     per=Level.BUCKET,
-    affects="The detectors look at the first 64 KiB of this share of the writes, and propose data classes. "
-    "They refuse nothing and classify nothing: see `dwctl compliance proposal list`.",
+    affects=(
+        "Share of writes whose first 64 KiB are scanned to propose data classes. The scan never rejects or "
+        "classifies data; see `dwctl compliance proposal list`."
+    ),
 )
 ALLOWED_NUMBERS = Setting(
     name="classes.allowed_numbers",
     kind=OrWord(MaskedNumbers(), "none"),
     default=None,
     per=Level.BUCKET,
-    affects="Numbers that look like these are not taken for card numbers on write, such as test cards or ids of your "
-    "own. A star stands for any digit. Logs and errors mask them all the same.",
+    affects=(
+        "Number patterns that are not treated as card numbers on write, such as test cards or your own IDs. An "
+        "asterisk matches any digit. Logs and errors still mask these numbers."
+    ),
 )
 LOGOFF = Setting(
     name="compliance.logoff",
     kind=Duration(least=5, most=900),
     default=900,
-    affects="While HIPAA or PCI-DSS is enabled anywhere, the session of an operator, a token or a browser ends after "
-    "it was idle for so long. It can only be shortened.",
+    affects=(
+        "Idle timeout for operator, token and browser sessions while HIPAA or PCI-DSS is enabled anywhere. It can "
+        "only be shortened."
+    ),
 )
 REVIEW_INTERVAL = Setting(
     name="compliance.review_interval",
     kind=Duration(least=DAY_SECONDS, most=180 * DAY_SECONDS),
     default=90 * DAY_SECONDS,
-    affects="The check access.review is violated when no access review has been finished for so long.",
+    affects="Maximum time without a completed access review before the check `access.review` is violated.",
 )
 INCIDENT_SILENCE = Setting(
     name="compliance.incident_silence",
     kind=Duration(least=60, most=30 * DAY_SECONDS),
     default=7 * DAY_SECONDS,
-    affects="The check operations.incidents is violated when an open incident has had no update for so long.",
+    affects="Maximum time without an update to an open incident before the check `operations.incidents` is violated.",
 )
 PERSON = declare(
     TextField(
         name="compliance.person",
-        about="The name of a person who holds keys and grants. An operator is the person of the same name.",
+        about=(
+            "The name of a person to whom keys and grants are assigned. An operator maps to the person with the "
+            "same name."
+        ),
         rules=(
             length(1, NAME_CHARACTERS_MAX + 1),
-            form("a-z, 0-9, dot, dash, underscore and @, the first a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
+            form("a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
         ),
         refusal=Refusal(code="compliance.bad_person"),
     )

@@ -91,7 +91,7 @@ async def s3_address(context: FeatureContext) -> str:
     deadline = context.clock.monotonic() + LISTEN_SECONDS
     while NodeAddresses not in context.components:
         if context.clock.monotonic() >= deadline:
-            raise Unavailable("compliance.no_door", "this node does not serve S3 yet", hint="try again")
+            raise Unavailable("compliance.no_door", "this node is not serving S3 yet", hint="retry in a few seconds")
         await asyncio.sleep(POLL_SECONDS)
     listen, port = context.get(Listen).s3, int(context.get(NodeAddresses).s3.rpartition(":")[2])
     loopback = "::1" if ":" in listen.host else "127.0.0.1"

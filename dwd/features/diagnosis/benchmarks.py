@@ -53,7 +53,10 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
     """Measures syncs, then writes blocks durably and reads them back past the cache. Raises OSError, NoSpace."""
     space = os.statvfs(directory)
     if (free := space.f_bavail * space.f_frsize) < ROOM_FACTOR * FILE_BYTES_MAX:
-        raise NoSpace("diagnosis.no_room", f"only {format_bytes(free)} are free, which clients need")
+        raise NoSpace(
+            "diagnosis.no_room",
+            f"not enough free space for a benchmark: the remaining {format_bytes(free)} is needed for client data",
+        )
     synced, piece = sync(directory, clock), os.urandom(PIECE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         descriptor = file.fileno()

@@ -51,7 +51,7 @@ class Probes:
         running = self._running.get(name) or self._start(name, work)
         done, _ = await asyncio.wait([running], timeout=seconds)
         if not done:
-            raise DeadlineExceeded("diagnosis.no_answer", f"no answer within {format_duration(seconds)}")
+            raise DeadlineExceeded("diagnosis.no_answer", f"no response within {format_duration(seconds)}")
         outcome = running.result()
         if isinstance(outcome, OSError):
             raise translated(outcome, "probing") from outcome

@@ -29,7 +29,7 @@ EVENTS_MAX = 1_000
 TARGET_CHARACTERS_MAX = 100
 COMMENT_CHARACTERS_MAX = 200
 _ACCOUNTS = ("user/", "token/", "operator/")
-_TARGETS = "name an address, a network like 10.1.0.0/16, a key's or a token's id, or an account like user/ann"
+_TARGETS = "specify an address, a network such as 10.1.0.0/16, a key or token ID, or an account such as user/ann"
 
 
 class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
@@ -59,7 +59,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         if not policy.watching:
             status.why_not = "the setting security.monitor is off"
         elif not status.watching:
-            status.why_not = "some node runs a release that has no monitor"
+            status.why_not = "at least one node runs a release without attack detection"
         else:
             try:
                 status.failing.extend(_failing(await self._worker.failing(ask=True)))
@@ -165,8 +165,8 @@ async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockou
     target = _canonical(target)
     named = [one for one in await store.newest_lockouts() if one.subject.is_named(target)]
     if not (ended := [one for one in named if now_ms < one.until_ms]):
-        hint = f"`dwctl security lockouts` lists them; {_TARGETS}"
-        raise NotFound("security.no_lockout", f"no lockout of {target} is in force", hint=hint)
+        hint = f"see `dwctl security lockouts`; {_TARGETS}"
+        raise NotFound("security.no_lockout", f"{target} has no active lockout", hint=hint)
     await store.write({one.subject.name: None for one in named}, {})
     return ended
 
@@ -184,15 +184,17 @@ async def allow(
     """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Busy."""
     target = _canonical(target)
     if not (parse_cidr(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
-        raise InvalidArgument("security.target", f"{target} is no address, account or key in force", hint=_TARGETS)
+        raise InvalidArgument(
+            "security.target", f"{target} is not an address, an active account or an active key", hint=_TARGETS
+        )
     if not 0 < len(comment) <= COMMENT_CHARACTERS_MAX or not comment.isprintable():
-        hint = f"say why in one line of at most {COMMENT_CHARACTERS_MAX} characters"
-        raise InvalidArgument("security.comment", "an entry of the allow-list needs a comment", hint=hint)
+        hint = f"state the reason in one line of at most {COMMENT_CHARACTERS_MAX} characters"
+        raise InvalidArgument("security.comment", "an allow-list entry requires a comment", hint=hint)
     chosen = tuple(dict.fromkeys(map(detector_named, detectors)))
     listed = [kept for records in store.allow_lists async for kept in records.each()]
     if sum(kept.value.holds(now_ms) for kept in listed if kept.name != target) >= ALLOWANCES_MAX:
-        hint = "remove one, or name a network instead of its addresses"
-        raise Busy("security.allowances", f"the allow-list holds {ALLOWANCES_MAX} entries", hint=hint)
+        hint = "remove an entry, or specify a network instead of individual addresses"
+        raise Busy("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
     made = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
     for kept in listed:
         records = store.list_for(kept.value)
@@ -208,7 +210,7 @@ async def disallow(store: IntrusionStore, target: str) -> Allowance:
     target = _canonical(target)
     found = [kept.value for records in store.allow_lists if (kept := await records.find(target)) is not None]
     if not found:
-        hint = "`dwctl security allow list` shows it"
+        hint = "see `dwctl security allow list`"
         raise NotFound("security.not_allowed", f"{target} is not on the allow-list", hint=hint)
     for one in found:
         _ = await store.list_for(one).remove(target)

@@ -19,7 +19,7 @@ PAGES_MAX = 100
 
 _FOUND = counter(
     "dwd.security.findings",
-    "Findings of the detectors that call for an alert, a slowdown or a lockout",
+    "Detector findings that trigger an alert, a slowdown or a lockout",
     "{finding}",
     labels=("detector",),
     needed_by=Audience.ON_CALL,
@@ -58,9 +58,7 @@ class DetectionLog:
         )
         self._audit.note(event)
         if finding.answer is not Action.NOTE:
-            _log.warning(
-                "an attack was seen", detector=event.code, subject=event.target, seen=event.detail, answer=done
-            )
+            _log.warning("attack detected", detector=event.code, subject=event.target, seen=event.detail, answer=done)
 
     async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
         """Returns the latest detections, oldest first, and whether there may be earlier ones."""

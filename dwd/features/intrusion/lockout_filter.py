@@ -54,8 +54,8 @@ class LockoutFilter:
                 raise self._blocked(credential, address) or _locked_out("the key", lockout)
             of_guesses = bool(lockout.subject.place)
             if proved != of_guesses and self._rates.take(lockout.subject.name, self._clock.monotonic()):
-                hint = "an operator can end this with `dwctl security unlock`"
-                raise Busy(SLOWED, "the key is slowed down", hint=hint, retry_after_seconds=1)
+                hint = "an operator can lift the limit with `dwctl security unlock`"
+                raise Busy(SLOWED, "the key is throttled", hint=hint, retry_after_seconds=1)
 
     def mask(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns what to answer instead of the true reason why a sign-in failed.
@@ -98,5 +98,5 @@ def _rates(policy: Policy) -> Rates:
 
 
 def _locked_out(what: str, lockout: Lockout) -> Unauthenticated:
-    hint = "an operator can end this sooner with `dwctl security unlock`"
+    hint = "an operator can lift the lockout early with `dwctl security unlock`"
     return Unauthenticated(LOCKED_OUT, f"{what} is locked out until {format_time(lockout.until_ms)}", hint=hint)

@@ -24,7 +24,7 @@ REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl"})
 
 _STOPPED = counter(
     "dwd.security.stopped",
-    "Requests that were refused because of a lockout or a slowdown",
+    "Requests rejected because of a lockout or slowdown",
     "{request}",
     labels=("code",),
     needed_by=Audience.ON_CALL,

@@ -42,7 +42,7 @@ FAILING_SHOWN = 10
 
 _MISSED = counter(
     "dwd.security.missed",
-    "Requests that the monitor had no room to count",
+    "Requests that attack detection did not count because its buffers were full",
     "{request}",
     needed_by=Audience.AUDITORS,
 )
@@ -104,7 +104,7 @@ class IntrusionWorker:
         """Takes a node's report for the next round. Raises Unavailable or Busy, and has not taken it then."""
         self._require_lead()
         if sum(len(one.uses) + len(one.failures) for one in self._inbox) >= INBOX_ROWS_MAX:
-            raise Busy("security.inbox_full", "the monitor has not judged the earlier reports yet")
+            raise Busy("security.inbox_full", "attack detection has not processed the earlier reports yet")
         self._inbox.append(report)
 
     async def failing(self, *, ask: bool) -> list[tuple[str, int]]:
@@ -172,12 +172,15 @@ class IntrusionWorker:
 
     def _require_lead(self) -> None:
         if not self._meta.leads(CONTROL_GROUP):
-            raise Unavailable("security.no_judge", "the leader of control keeps the counts, and this node is not it")
+            raise Unavailable("security.no_judge", "this node is not the control group leader, which keeps the counts")
 
 
 def _unconfirmed(finding: Detection) -> Detection:
     if finding.lockout is None:
         return finding
     return replace(
-        finding, answer=Action.ALERT, lockout=None, text=f"{finding.text}; control did not confirm a lockout"
+        finding,
+        answer=Action.ALERT,
+        lockout=None,
+        text=f"{finding.text}; the control group did not confirm the lockout",
     )

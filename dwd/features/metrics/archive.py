@@ -244,10 +244,10 @@ class Archive:
                 db.pragma("application_id", APPLICATION_ID)
                 db.pragma("user_version", FORMATS[0])
         elif version not in FORMATS:
-            raise _failed(self._path, f"it has format {version}, and this dwd reads up to {FORMATS[-1]}")
+            raise _failed(self._path, f"it has format {version}, but this release supports formats up to {FORMATS[-1]}")
 
     def _recreate(self, error: Exception) -> None:
-        _log.warning("the history of metrics is damaged, and is begun anew", path=str(self._path), error=str(error))
+        _log.warning("the metrics history is corrupt; starting a new one", path=str(self._path), error=str(error))
         self.close()
         self.saved_until = self.used_bytes = 0
         for suffix in ("-wal", ""):
@@ -277,7 +277,7 @@ def _unpacked(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
         try:
             yield unpack_chunk(db.execute("SELECT chunk FROM chunks WHERE rowid = ?", (row,)).get or b"")
         except Corrupt as error:
-            _log.warning("a chunk of the history of metrics is dropped", error=error.message)
+            _log.warning("dropped a chunk of the metrics history", error=error.message)
             db.execute("DELETE FROM chunks WHERE rowid = ?", (row,))
 
 
@@ -297,6 +297,9 @@ def _expire(db: apsw.Connection) -> None:
 def _failed(path: Path, why: object) -> StorageFailed:
     return StorageFailed(
         "metrics.disk",
-        f"the history of metrics in {path} cannot be used: {why}",
-        hint="the node serves on and keeps half an hour in memory; make room on that disk, or mend it",
+        f"cannot use the metrics history in {path}: {why}",
+        hint=(
+            "free space on the disk or repair it; meanwhile the node keeps serving, with 30 minutes of history in "
+            "memory"
+        ),
     )

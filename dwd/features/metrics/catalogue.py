@@ -48,7 +48,7 @@ def declared(name: str) -> metrics.Instrument:
         return found
     close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)
     hint = f"did you mean {close[0]}? " if close else ""
-    raise NotFound("metrics.unknown", f"there is no metric {name}", hint=f"{hint}`dwctl metrics list` shows them all")
+    raise NotFound("metrics.unknown", f"unknown metric {name}", hint=f"{hint}see `dwctl metrics list`")
 
 
 def kind(instrument: metrics.Instrument) -> str:
@@ -70,13 +70,13 @@ def require_answerable(query: Query, instrument: metrics.Instrument) -> None:
     if query.read not in reads(instrument):
         raise InvalidArgument(
             "metrics.query",
-            f"{instrument.name} is a {kind(instrument)}, and has no {query.read}",
-            hint=f"read one of {', '.join(reads(instrument))}",
+            f"{instrument.name} is a {kind(instrument)} and does not support {query.read}",
+            hint=f"use one of: {', '.join(reads(instrument))}",
         )
     labels = (*instrument.labels, NODE)
     for label in (*query.by, *(matcher.label for matcher in query.where)):
         if label not in {*labels, *ADDED_LABELS}:
-            hint = f"its labels are {', '.join(labels)}"
+            hint = f"use one of: {', '.join(labels)}"
             raise InvalidArgument("metrics.query", f"{instrument.name} has no label {label}", hint=hint)
 
 

@@ -100,5 +100,5 @@ def _decompress(packed: bytes) -> bytes:
             if reader.eof:
                 return content
     except zstandard.ZstdError as error:
-        raise Corrupt("metrics.corrupt", f"a piece of the history is damaged: {error}") from error
-    raise Corrupt("metrics.corrupt", "a piece of the history is cut short, or of an unknown format")
+        raise Corrupt("metrics.corrupt", f"a chunk of the metrics history is corrupt: {error}") from error
+    raise Corrupt("metrics.corrupt", "a chunk of the metrics history is truncated or has an unknown format")

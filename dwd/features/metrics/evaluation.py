@@ -199,8 +199,8 @@ def size(partial: Partial) -> int:
 def too_large(query: Query) -> InvalidArgument:
     return InvalidArgument(
         "metrics.too_large",
-        f"the answer about {query.metric} would be too large",
-        hint="choose a longer step, fewer labels to group by, or only some series",
+        f"the result for {query.metric} would be too large",
+        hint="use a longer step, group by fewer labels, or filter the series",
     )
 
 

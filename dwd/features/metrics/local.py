@@ -69,7 +69,9 @@ async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> As
         async with asyncio.timeout(seconds) if slots.locked() else nullcontext():
             await slots.acquire()
     except TimeoutError:
-        raise Busy("metrics.busy", "too many queries of the history are running", hint="try again") from None
+        raise Busy(
+            "metrics.busy", "too many metrics history queries are running", hint="retry in a few seconds"
+        ) from None
     try:
         yield
     finally:
@@ -105,7 +107,7 @@ class LocalHistory:
     @property
     def trouble(self) -> str:
         """Says why the disk does not take the history. It is empty when all is well."""
-        return "the disk does not answer" if self._is_hung() else self._failure
+        return "the disk is not responding" if self._is_hung() else self._failure
 
     def seconds_to_sample(self) -> float:
         return STEP - self._timeline.now() % STEP + 0.05
@@ -192,9 +194,9 @@ class LocalHistory:
     def _written(self, written: asyncio.Future[None]) -> None:
         error = written.exception()
         if error is not None and not self._failure:
-            _log.warning("the history of metrics is kept in memory only", error=str(error))
+            _log.warning("the metrics history is kept in memory only", error=str(error))
         elif error is None and self._failure:
-            _log.info("the history of metrics is kept on disk again")
+            _log.info("the metrics history is being written to disk again")
         self._failure, self._writing_since = "" if error is None else str(error), None
 
     def _ends(self, span: Span, caller_unix_ms: int) -> list[int]:
@@ -212,7 +214,11 @@ class LocalHistory:
         if self._is_hung():
             return None
         if self._reads >= READS_MAX:
-            raise Busy("metrics.busy", "too many queries wait for the history on disk", hint="ask again in a moment")
+            raise Busy(
+                "metrics.busy",
+                "too many queries are waiting to read the metrics history from disk",
+                hint="retry in a few seconds",
+            )
         self._reads += 1
         read = self._thread(partial(self._read_on_thread, evaluations, span, deadline))
         read.add_done_callback(self._was_read)
@@ -238,7 +244,9 @@ class LocalHistory:
 
     def _require_time(self, deadline: float) -> None:
         if self._clock.monotonic() > deadline:
-            raise DeadlineExceeded("metrics.slow", "the query took too long", hint="ask for less, or a longer step")
+            raise DeadlineExceeded(
+                "metrics.slow", "the query took too long", hint="query less data, or use a longer step"
+            )
 
     def _finish(self, evaluations: list[Evaluation], since: list[int], span: Span) -> Work[list[Partial]]:
         found, values = [], 0

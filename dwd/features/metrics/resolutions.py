@@ -51,7 +51,9 @@ FINEST = RESOLUTIONS[0]
 
 for _finer, _coarser in pairwise(RESOLUTIONS):
     if _coarser.stretch % _finer.stretch or _finer.stretch % _coarser.step or _coarser.stretch > _finer.kept:
-        raise InvariantViolation("a resolution's stretches must be made of whole finer ones that are still kept")
+        raise InvariantViolation(
+            "each resolution's intervals must consist of whole finer intervals that are still retained"
+        )
 
 
 def resolution_for(step_seconds: float) -> Resolution:

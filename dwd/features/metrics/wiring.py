@@ -19,21 +19,19 @@ from dwd.runtime.worker import Progress
 
 _FAILING = metrics.gauge(
     "dwd.history.disk.failing",
-    "1 while this node keeps the history of its metrics in memory only",
+    "1 while this node keeps its metrics history in memory only",
     needed_by=Audience.ON_CALL,
 )
-_SIZE = metrics.gauge(
-    "dwd.history.size", "What the history of metrics takes on disk", "By", needed_by=Audience.PLANNERS
-)
+_SIZE = metrics.gauge("dwd.history.size", "Size of the metrics history on disk", "By", needed_by=Audience.PLANNERS)
 _LEFT_OUT = metrics.gauge(
     "dwd.history.series.left_out",
-    "Series that the history does not record, because there are too many",
+    "Series not recorded in the metrics history because of the series limit",
     "{series}",
     needed_by=Audience.DEVELOPERS,
 )
 _EVICTED = metrics.counter(
     "dwd.history.evicted",
-    "Chunks of the history that went before their time, for want of room",
+    "Chunks of the metrics history evicted early for lack of space",
     "{chunk}",
     needed_by=Audience.PLANNERS,
 )

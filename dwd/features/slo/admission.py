@@ -35,7 +35,7 @@ class Admission:
         ]
         if not low or not self.binds:
             return ""
-        return f"the error budget of {first_few(low, 3)}, which is under {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
+        return f"the error budget of {first_few(low, 3)} to recover to {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
 
     async def blocker_of_job(self, kind: str) -> str:
         return self.blocker(await self._reader.current()) if kind in RISKY_JOBS and self.binds else ""

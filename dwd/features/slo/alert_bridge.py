@@ -15,7 +15,7 @@ def exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
         one.name: Exclusion(
             start=one.starts_unix_ms // 1000,
             end=one.ends_unix_ms // 1000,
-            why=f"{one.comment[:WHY_CHARACTERS_MAX] or 'no reason was given'} ({one.name}, by {one.author})",
+            why=f"{one.comment[:WHY_CHARACTERS_MAX] or 'no reason given'} ({one.name}, by {one.author})",
         )
         for one in maintenance_windows(copy)
         if not one.matchers

@@ -13,7 +13,7 @@ from dwd.runtime.observability.query import Combine
 
 _LEFT = level("dwd.slo.budget.left", "objective", unit=Unit.SHARE, combine=Combine.MIN, of_leader=True)
 _EXPLAIN = "dwctl slo explain {objective}"
-_DIAGNOSIS = "See which nodes, buckets and errors used the budget, and what happened at that time."
+_DIAGNOSIS = "Check which nodes, buckets and errors consumed the budget, and which events occurred at that time."
 _RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
 
 
@@ -33,12 +33,12 @@ RULES = (
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
-        summary="The error budget of {objective} burns fast",
-        meaning="The last hour used more than 2 % of the 30-day budget, and it goes on.",
-        impact="At this pace a whole budget is gone in two days.",
+        summary="The error budget of {objective} is burning fast",
+        meaning="More than 2 % of the 30-day error budget was consumed in the last hour, and the burn continues.",
+        impact="At this rate, the entire budget is exhausted in two days.",
         diagnosis=_DIAGNOSIS,
         command=_EXPLAIN,
-        mitigation="Remove that cause now. Undo the last change if it began with one.",
+        mitigation="Fix the cause now. If the burn started with a recent change, roll it back.",
         runbook=_RUNBOOK,
         inhibits=_of_the_objective("SloMediumBurn", "SloSlowBurn"),
     ),
@@ -49,11 +49,11 @@ RULES = (
         for_seconds=5 * MINUTE,
         clear_seconds=5 * MINUTE,
         summary="The error budget of {objective} has been burning for hours",
-        meaning="The last six hours used more than 5 % of the 30-day budget, and it goes on.",
-        impact="At this pace a whole budget is gone in five days.",
+        meaning="More than 5 % of the 30-day error budget was consumed in the last six hours, and the burn continues.",
+        impact="At this rate, the entire budget is exhausted in five days.",
         diagnosis=_DIAGNOSIS,
         command=_EXPLAIN,
-        mitigation="Remove that cause today.",
+        mitigation="Fix the cause today.",
         runbook=_RUNBOOK,
         inhibits=_of_the_objective("SloSlowBurn"),
     ),
@@ -63,12 +63,14 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=30 * MINUTE,
-        summary="The error budget of {objective} will not last",
-        meaning="The last three days used more than 10 % of the 30-day budget, and it goes on.",
-        impact="At this pace the objective is missed.",
+        summary="The error budget of {objective} is on track to run out",
+        meaning=(
+            "More than 10 % of the 30-day error budget was consumed in the last three days, and the burn continues."
+        ),
+        impact="At this rate, the objective will be missed.",
         diagnosis=_DIAGNOSIS,
         command=_EXPLAIN,
-        mitigation="Plan the work that removes the cause.",
+        mitigation="Schedule work to fix the cause.",
         runbook=_RUNBOOK,
     ),
     Rule(
@@ -77,28 +79,30 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=30 * MINUTE,
-        summary="The error budget of {objective} is nearly spent",
-        meaning="The last 30 days have used nearly all that the objective allows to go wrong.",
-        impact="One more incident misses the objective. Risky jobs wait, where admission is bound to the budget.",
+        summary="The error budget of {objective} is nearly exhausted",
+        meaning="Almost all of the error budget for the last 30 days has been consumed.",
+        impact=(
+            "One more incident will miss the objective. Risky jobs wait if job admission is tied to the error budget."
+        ),
         diagnosis=_DIAGNOSIS,
         command=_EXPLAIN,
-        mitigation="Put off risky changes. The budget returns as the bad days leave the window.",
+        mitigation="Postpone risky changes. The budget recovers as the bad days leave the 30-day window.",
         runbook=_RUNBOOK,
     ),
     Rule(
         name="ErrorBudgetExhausted",
-        condition=Threshold(_LEFT, Is.AT_MOST, 0, "The budget stands at {value}"),
+        condition=Threshold(_LEFT, Is.AT_MOST, 0, "The remaining budget is {value}"),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=30 * MINUTE,
-        summary="The objective {objective} is missed",
-        meaning="More went wrong in the last 30 days than the objective allows.",
-        impact="Users got less than they were promised.",
+        summary="The error budget of {objective} is exhausted",
+        meaning="There were more errors in the last 30 days than the objective allows.",
+        impact="The service level promised to users was not met.",
         diagnosis=_DIAGNOSIS,
         command=_EXPLAIN,
-        mitigation="Make only changes that add reliability, and tell those to whom the promise was made.",
+        mitigation="Make only changes that improve reliability, and notify the stakeholders of the objective.",
         runbook=_RUNBOOK,
         inhibits=_of_the_objective("ErrorBudgetLow"),
     ),
 )
-SECTIONS = {"Objectives and alerts": RULES}
+SECTIONS = {"SLOs and alert delivery": RULES}

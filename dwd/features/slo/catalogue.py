@@ -56,7 +56,7 @@ class Catalogue:
         deadline = self._clock.monotonic() + CALL_SECONDS
         for bucket in sorted({one.bucket for one in objectives if one.bucket}):
             if (await self._meta.read(GetBucket(name=bucket), deadline=deadline)).bucket is None:
-                raise NotFound("slo.no_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
+                raise NotFound("slo.no_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
         kept, tier = await self._records.find(_ONE), TIER.of(self._meta.view.topology())
         old = kept.value.objectives if kept else ()
         before, after = ({one.name: one for one in in_force(tier, applied)} for applied in (old, objectives))
@@ -67,6 +67,6 @@ class Catalogue:
         )
         if not dry_run and old != objectives:
             await self._records.put(_ONE, Applied(objectives=objectives), expected=kept.revision if kept else ABSENT)
-            text = f"A file of {counted(len(objectives), 'objective')} was applied"
+            text = f"Applied a file with {counted(len(objectives), 'objective')}"
             await events.record(self._meta, RecordEvent(kind="slo.applied", text=text, by=by), deadline=deadline)
         return difference

@@ -48,7 +48,7 @@ async def count_drill(
 async def burning(meta: MetaClient, clock: Clock) -> list[str]:
     """Names the objectives of requests whose budgets burn fast enough to page somebody."""
     return [
-        f"the error budget of {one.objective.name} burns"
+        f"the error budget of {one.objective.name} is burning"
         for one in await SloReader(meta, clock).current()
         if one.objective.unit is Unit.REQUESTS and {"fast", "medium"} & set(one.burning)
     ]

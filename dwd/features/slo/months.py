@@ -62,8 +62,8 @@ class MonthlyReports:
             return found
         period = await self.period(month)
         if not now - QUARTERS_MAX * QUARTER <= period.start <= now:
-            hint = "`dwctl slo report --list` shows the stored reports"
-            raise NotFound("slo.no_report", f"there is neither a report nor a count of {month}", hint=hint)
+            hint = "run `dwctl slo report --list` to see the stored reports"
+            raise NotFound("slo.no_report", f"no report or data exists for {month}", hint=hint)
         return await self.made(self._reader.catalogue.known(), period)
 
     async def period(self, month: str) -> Period:

@@ -61,7 +61,7 @@ async def _burn(view: View) -> Values:
 async def _report(transfer: Transfer) -> Reply:
     arguments = transfer.view.arguments
     if (wanted := arguments["format"]) not in FORMATS:
-        raise InvalidArgument("console.format", "there is no such format", hint=f"choose one of {', '.join(FORMATS)}")
+        raise InvalidArgument("console.format", "unknown format", hint=f"use one of: {', '.join(FORMATS)}")
     report = await transfer.view.call("Slos/GetSloReport", month=arguments["month"], format=wanted)
     return Reply(headers=attachment(f"slo-report-{report.month}.{FORMATS[wanted]}"), body=report.content)
 

@@ -28,7 +28,7 @@ def rendered(report: Report, form: str) -> bytes:
 
         return as_pdf(sheet_of(report))
     if form not in {"markdown", "html"}:
-        raise InvalidArgument("slo.format", f"there is no format {form[:16]!r}", hint="say markdown, html or pdf")
+        raise InvalidArgument("slo.format", f"unknown format {form[:16]!r}", hint="use one of: markdown, html, pdf")
     return (as_html if form == "html" else as_markdown)(sheet_of(report))
 
 
@@ -60,9 +60,9 @@ def summary(report: Report) -> str:
         f"Cluster {report.cluster}, from {_time(period, period.start)} to {_time(period, min(period.end, report.made))}"
         f" ({period.zone}). Of {counted(len(standings), 'objective')}, {measured} had data, and "
         + (
-            f"{len(missed)} overspent the error budget: {first_few(missed)}."
+            f"{len(missed)} exceeded the error budget: {first_few(missed)}."
             if missed
-            else "none overspent its budget."
+            else "none exceeded the error budget."
         )
         + f" {below_target(standings)}".rstrip()
         + f" {unmeasured(standings)}".rstrip()
@@ -89,24 +89,22 @@ def sheet_of(report: Report) -> Sheet:
             [(*_figures(one), report.worded(verdict_of(one))) for one in standings],
             [Bar(1 - max(0.0, _left(one)), verdict_of(one)) for one in standings],
         ),
-        Section(
-            "What consumed the budgets", (20, 22, 26, 32), ("objective", "nodes", "buckets", "codes"), _blame(report)
-        ),
+        Section("Budget consumption", (20, 22, 26, 32), ("objective", "nodes", "buckets", "codes"), _blame(report)),
         Section(
             "Episodes",
             (20, 18, 12, 12, 38),
-            ("objective", "began", "lasted", "of the bad", "the event beside it"),
+            ("objective", "start", "duration", "share of bad", "nearest event"),
             list(_episodes(report)),
         ),
         _days(report),
         Section(
-            "Maintenance windows, which are excluded",
+            "Excluded maintenance windows",
             (20, 20, 60),
-            ("from", "to", "why"),
+            ("from", "to", "reason"),
             [(_time(period, one.start), _time(period, one.end), one.why) for one in report.maintenance],
         ),
         Section(
-            "What was counted during maintenance",
+            "Counts during maintenance",
             (20, 80),
             ("objective", "bad"),
             [
@@ -115,7 +113,9 @@ def sheet_of(report: Report) -> Sheet:
                 if one.counts.excluded_total
             ],
         ),
-        Section("What was promised", (20, 80), (), [(one.objective.name, one.objective.promise) for one in standings]),
+        Section(
+            "Objective definitions", (20, 80), (), [(one.objective.name, one.objective.promise) for one in standings]
+        ),
     )
     return Sheet(title=report.title, verdict=report.verdict, summary=summary(report), sections=sections)
 
@@ -159,7 +159,7 @@ def _episodes(report: Report) -> Iterator[tuple[str, ...]]:
     for one in report.explanations:
         for episode in one.episodes:
             began, lasted = _time(report.period, episode.start), format_duration(episode.end - episode.start)
-            event = f"{episode.event}: {episode.event_text}" if episode.event else "none is known"
+            event = f"{episode.event}: {episode.event_text}" if episode.event else "none found"
             yield one.standing.objective.name, began, lasted, f"{one.share(episode.bad):.0%}", event
 
 
@@ -179,7 +179,7 @@ def _days(report: Report) -> Section:
         for day in days
     ]
     bars = [Bar(day.bad / most, MISSED if day.bad > day.total * standing.objective.allowed else MET) for day in days]
-    return Section(f"Day by day: {standing.objective.name}", (20, 14, 24), ("day", "attained", "bad"), rows, bars)
+    return Section(f"Daily breakdown: {standing.objective.name}", (20, 14, 24), ("day", "attained", "bad"), rows, bars)
 
 
 def _time(period: Period, at: int) -> str:

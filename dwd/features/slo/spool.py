@@ -34,7 +34,7 @@ _FILE = re.compile(r"[0-9a-f-]+\.[0-9]{10}")
 
 _DROPPED = counter(
     "dwd.slo.batches.dropped",
-    "Batches of SLO counts that never reached control",
+    "Batches of SLO counts that were dropped before they reached the control group",
     "{batch}",
     labels=("reason",),
     needed_by=Audience.AUDITORS,
@@ -139,7 +139,7 @@ class Spool:
                     _DROPPED.add(reason="damaged")
                     self._directory.remove(name[0])
         except (DwError, OSError) as error:
-            _log.warning("SLO counts of the last run cannot be read", error=str(error))
+            _log.warning("cannot read the SLO counts of the previous run", error=str(error))
         return found
 
 

@@ -20,24 +20,27 @@ from dwd.runtime.worker import Progress
 _ONE = ("objective",)
 _BURN = gauge(
     "dwd.slo.burn",
-    "How fast an error budget burns: at 1 it lasts exactly 30 days",
+    "Error budget burn rate; at 1 the budget lasts exactly 30 days",
     labels=("objective", "window"),
     needed_by=Audience.ON_CALL,
 )
 _SUSTAINED = gauge(
     "dwd.slo.burn.sustained",
-    "The lesser burn rate of a long window and its short one",
+    "The lower of the burn rates over a long window and its paired short window",
     labels=("objective", "pair"),
     needed_by=Audience.ON_CALL,
 )
-_LEFT = gauge("dwd.slo.budget.left", "Share of an error budget that is left", labels=_ONE, needed_by=Audience.ON_CALL)
-_TIME = gauge(
-    "dwd.slo.budget.time", "Time that is left of an error budget", "s", labels=_ONE, needed_by=Audience.OWNERS
+_LEFT = gauge(
+    "dwd.slo.budget.left", "Fraction of the error budget that remains", labels=_ONE, needed_by=Audience.ON_CALL
 )
-_ATTAINED = gauge("dwd.slo.attained", "Share that was good over 30 days", labels=_ONE, needed_by=Audience.OWNERS)
-_TARGET = gauge("dwd.slo.target", "Share that has to be good", labels=_ONE, needed_by=Audience.OWNERS)
+_TIME = gauge("dwd.slo.budget.time", "Remaining error budget, as time", "s", labels=_ONE, needed_by=Audience.OWNERS)
+_ATTAINED = gauge("dwd.slo.attained", "Fraction of good events over 30 days", labels=_ONE, needed_by=Audience.OWNERS)
+_TARGET = gauge("dwd.slo.target", "Target fraction of good events", labels=_ONE, needed_by=Audience.OWNERS)
 _UNSENT = gauge(
-    "dwd.slo.unsent.age", "Age of the oldest SLO counts that wait for control", "s", needed_by=Audience.ON_CALL
+    "dwd.slo.unsent.age",
+    "Age of the oldest SLO counts not yet sent to the control group",
+    "s",
+    needed_by=Audience.ON_CALL,
 )
 _FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
     _LEFT: lambda one: one.budget_left,

@@ -13,28 +13,37 @@ _URL = r"^https?://[^\s@]+$"
 
 
 class Advisories(Section):
-    """How this node scans itself for known vulnerabilities. Without `database` or `pip_audit` it does not."""
+    """Scanning of this node for known vulnerabilities. Disabled unless `database` or `pip_audit` is set."""
 
     database: Path | None = Field(
         default=None,
-        description="A file that `dwctl security advisories build` made. The node then calls nothing outside. "
-        "It scans once a day, and whenever the file is replaced.",
+        description=(
+            "Advisory database created by `dwctl security advisories build`. With it, scans make no external "
+            "requests. The node scans once a day and whenever the file is replaced."
+        ),
     )
     public_key: str = Field(
-        default="", pattern=r"^([0-9a-f]{64})?$", description="The key that the database must be signed with, in hex."
+        default="", pattern=r"^([0-9a-f]{64})?$", description="Public key that verifies the database signature, in hex."
     )
     database_days_max: int = Field(
-        default=DATABASE_DAYS_MAX, ge=1, le=366, description="With an older database the verdict is unknown."
+        default=DATABASE_DAYS_MAX,
+        ge=1,
+        le=366,
+        description="Maximum age of the database. With an older database, the scan result is `unknown`.",
     )
     pip_audit: str = Field(
         default="",
-        description="The path of pip-audit, in place of a database. The node then calls OSV, NVD and the package "
-        "index, and tells them which packages it runs.",
+        description=(
+            "Path to pip-audit, as an alternative to a database. The node then queries OSV, NVD and the package "
+            "index, which reveals its package list to them."
+        ),
     )
-    osv_url: str = Field(default=OSV_URL, pattern=_URL, description="The API of OSV, or of a mirror.")
-    nvd_url: str = Field(default=NVD_URL, pattern=_URL, description="The CVE API of NVD, or of a mirror.")
-    period_days: int = Field(default=7, ge=1, le=31, description="How often those services are asked.")
-    fail_on: Severity = Field(default=Severity.HIGH, description="Findings from this severity on raise an alert.")
+    osv_url: str = Field(default=OSV_URL, pattern=_URL, description="URL of the OSV API or a mirror.")
+    nvd_url: str = Field(default=NVD_URL, pattern=_URL, description="URL of the NVD CVE API or a mirror.")
+    period_days: int = Field(default=7, ge=1, le=31, description="Interval between queries to the online services.")
+    fail_on: Severity = Field(
+        default=Severity.HIGH, description="Minimum severity of a finding that triggers an alert."
+    )
     ignore: Path | None = Field(
-        default=None, description="A file of findings to ignore, each with a reason and a last day."
+        default=None, description="File of findings to ignore, each with a reason and an expiry date."
     )

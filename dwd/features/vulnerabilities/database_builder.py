@@ -51,8 +51,8 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
     try:
         advisories += await nvd.about(products) if nvd else ()
     except (Unavailable, Corrupt) as error:
-        hint = "try again, or say --no-nvd: scans then call the native libraries unknown"
-        raise Unavailable("advisories.unreachable", f"asking NVD failed: {error.message}", hint=hint) from None
+        hint = "retry, or pass --no-nvd (scans then report native libraries as unknown)"
+        raise Unavailable("advisories.unreachable", f"NVD query failed: {error.message}", hint=hint) from None
     content = database.encode(advisories, as_of_unix_ms=as_of_unix_ms, products=products, sign=key.sign)
     write_private(out, content, mode=0o644)
     public = key.public_key().public_bytes_raw().hex()
@@ -66,7 +66,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     try:
         for number, (name, content) in enumerate(_files(dump)):
             if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
-                raise _refused(dump, f"it is too large at {sanitized(name)}")
+                raise _refused(dump, f"the size limit was exceeded at {sanitized(name)}")
             text = decode(content)
             record = read(OsvRecord, text.encode() if name.endswith(".json") else _yaml(text), sanitized(name))
             found += record.advisories()
@@ -77,7 +77,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     except (OSError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error, yaml.YAMLError) as error:
         raise _refused(dump, sanitized(str(error))) from None
     if not found:
-        raise _refused(dump, "it holds no advisory about a Python package")
+        raise _refused(dump, "it contains no advisories for Python packages")
     return found, newest
 
 
@@ -106,4 +106,6 @@ def _yaml(content: str) -> object:
 
 
 def _refused(dump: Path, why: str) -> InvalidArgument:
-    return InvalidArgument("advisories.bad_dump", f"{dump} is no dump of OSV: {why}", hint=f"fetch {OSV_DUMP_URL}")
+    return InvalidArgument(
+        "advisories.bad_dump", f"{dump} is not a valid OSV dump: {why}", hint=f"download {OSV_DUMP_URL}"
+    )

@@ -42,7 +42,7 @@ def text_of(path: Path) -> str:
         return read_text(path, bytes_max=TEXT_BYTES_MAX)
     except OSError as error:
         message = f"cannot read {path}: {error.strerror}"
-        raise InvalidArgument("advisories.file", message, hint="name another file") from None
+        raise InvalidArgument("advisories.file", message, hint="check the path and its permissions") from None
 
 
 def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
@@ -52,7 +52,9 @@ def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
 
 def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
     if not source.public_key:
-        return AdvisorySet(doubts=(f"the database {source.path} was not used: no public key is given to verify it",))
+        return AdvisorySet(
+            doubts=(f"the database {source.path} was not used: no public key was specified to verify it",)
+        )
     key = database.public_key(source.public_key)
     try:
         with source.path.open("rb") as stream:

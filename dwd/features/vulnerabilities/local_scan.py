@@ -26,9 +26,9 @@ class LocalScan:
 
     def last_scan(self) -> NodeScan:
         if self._latest is None:
-            why = "it does not scan itself: [advisories] in its dwd.toml names no source"
+            why = "self-scanning is disabled: [advisories] in the node's dwd.toml specifies no source"
             return NodeScan(node=self.node, verdict=ScanOutcome.UNKNOWN, doubts=(why,))
-        why = "its first scan has not ended"
+        why = "the node's first scan has not finished"
         return self._latest() or NodeScan(
             node=self.node, verdict=ScanOutcome.UNKNOWN, is_configured=True, doubts=(why,)
         )

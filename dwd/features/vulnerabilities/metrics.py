@@ -4,10 +4,10 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 FAILING = gauge(
     "dwd.advisories.failing",
-    "Known vulnerabilities in what this node runs that reach its threshold and are not ignored",
+    "Known vulnerabilities on this node that meet the severity threshold and are not ignored",
     "{finding}",
     needed_by=Audience.ON_CALL,
 )
 UNKNOWN = gauge(
-    "dwd.advisories.unknown", "1 while this node's scan of itself is incomplete or overdue", needed_by=Audience.ON_CALL
+    "dwd.advisories.unknown", "1 while this node's self-scan is incomplete or overdue", needed_by=Audience.ON_CALL
 )

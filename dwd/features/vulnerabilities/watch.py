@@ -81,7 +81,7 @@ class ScanWatch:
             return None
         scan, verdict, doubts = self._kept.scan, self._kept.scan.verdict, self._kept.scan.doubts
         if self._age_seconds(scan) > self._plan.period_seconds + DAY_SECONDS:
-            doubts += (f"the next scan is overdue: see the worker {self.name}",)
+            doubts += (f"the next scan is overdue; check the worker {self.name}",)
             verdict = verdict if verdict is ScanOutcome.VULNERABLE else ScanOutcome.UNKNOWN
         return NodeScan(
             node=self._plan.node,
@@ -158,5 +158,5 @@ def _events(node: str, scan: Scan, before: Scan | None) -> Iterator[commands.Rec
             kind="advisories.found", text=text, about=about, severity=commands.Severity.WARNING, key=key
         )
     elif failed and not failing:
-        text = f"the scan of {node} has no finding left that fails"
+        text = f"the scan of {node} no longer has failing findings"
         yield commands.RecordEvent(kind="advisories.cleared", text=text, about=about, key=key)

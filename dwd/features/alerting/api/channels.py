@@ -46,7 +46,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
-        await self._record("channel.set", channel.name, f"sends to {channel.endpoint} ({channel.kind.value})", by)
+        await self._record("channel.set", channel.name, f"now sends to {channel.endpoint} ({channel.kind.value})", by)
         return _info(channel)
 
     async def ListAlertChannels(
@@ -69,8 +69,8 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
     ) -> pb.TestAlertChannelsReply:
         severities = parse_severities([request.severity or "info"])
         if not severities or len(request.names) > CHANNELS_MAX:
-            message = f"a test has a severity, and at most {CHANNELS_MAX} channels"
-            raise InvalidArgument("alert.test", message, hint="the severities are info, warning and critical")
+            message = f"a test requires a severity and accepts at most {CHANNELS_MAX} channels"
+            raise InvalidArgument("alert.test", message, hint="use one of: info, warning, critical")
         names = dict.fromkeys(request.names) or [channel.name for channel in await self._store.all()]
         channels = [await self._store.open(name) for name in names]
         topology = self._context.meta.view.topology()
@@ -99,7 +99,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         return result
 
     async def _record(self, kind: str, name: str, what: str, by: str) -> None:
-        event = RecordEvent(kind=kind, text=f"The alert channel {name} {what}", about=(subjects.channel(name),), by=by)
+        event = RecordEvent(kind=kind, text=f"Alert channel {name} {what}", about=(subjects.channel(name),), by=by)
         await record(self._context.meta, event, deadline=self._context.deadline())
 
     @cached_property
@@ -164,10 +164,10 @@ def trial_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix
         dedup_key=key,
         delivery_id=key,
         cluster=cluster,
-        title="Test of an alert channel",
+        title="Alert channel test",
         severity=severity,
         at_unix_ms=now_unix_ms,
-        text=f"{by} sent this test. Nothing is wrong.",
+        text=f"Test notification sent by {by}. No action is needed.",
         command="dwctl alert list",
     )
 
@@ -183,7 +183,7 @@ async def try_channel(
         alert, post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=clock)
     )
     if isinstance(outcome, Delivered) and not isinstance(ping, Delivered):
-        return replace(ping, reason=f"the test was delivered, but the heartbeat was not pinged: {ping.reason}")
+        return replace(ping, reason=f"the test was delivered, but the heartbeat ping failed: {ping.reason}")
     return outcome
 
 
@@ -198,4 +198,4 @@ async def _try_alert(
     outcome = await deliver(channel, secrets, resolution, clock=clock)
     if isinstance(outcome, Delivered):
         return outcome
-    return replace(outcome, reason=f"the test was delivered, but not resolved: {outcome.reason}")
+    return replace(outcome, reason=f"the test was delivered, but resolving it failed: {outcome.reason}")

@@ -117,7 +117,7 @@ async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> 
     for info in infos:
         if not info.disabled and info.name not in OWN_RULES:
             info.unjudged = service.evaluation.unjudged.get(
-                info.name, "the leader of control has reported no result yet"
+                info.name, "the control group leader has not reported a result yet"
             )
     return pb.ListAlertRulesReply(rules=infos)
 
@@ -127,7 +127,7 @@ async def list_deliveries(service: AlertService, channel: str) -> pb.ListDeliver
     chosen = [one for one in snapshot.stored.deliveries.values() if channel in {"", one.channel}]
     if channel and not chosen and all(one.name != channel for one in snapshot.config.channels):
         raise NotFound(
-            "alert.no_such_channel", f"there is no channel {channel[:64]!r}", hint="see `dwctl alert channels list`"
+            "alert.no_such_channel", f"channel {channel[:64]!r} not found", hint="see `dwctl alert channels list`"
         )
     infos = await in_turns(collect((delivery_info(snapshot, one) for one in chosen[:PAGE_MAX]), PIECE))
     return pb.ListDeliveriesReply(deliveries=infos, more=len(chosen) > PAGE_MAX, stale=snapshot.stale)
@@ -135,7 +135,9 @@ async def list_deliveries(service: AlertService, channel: str) -> pb.ListDeliver
 
 def _limit(asked: int, default: int) -> int:
     if asked < 0:
-        raise InvalidArgument("alert.limit", "a limit is not negative", hint=f"0 means {default}")
+        raise InvalidArgument(
+            "alert.limit", "the limit cannot be negative", hint=f"pass 0 for the default of {default}"
+        )
     return min(asked or default, PAGE_MAX)
 
 

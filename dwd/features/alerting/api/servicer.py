@@ -159,5 +159,7 @@ def _caller(context: Context) -> str:
 
 def _severity(text: str) -> Severity | None:
     if text and text.upper() not in Severity.__members__:
-        raise InvalidArgument("alert.severity", f"{text[:40]!r} is no severity", hint="say info, warning or critical")
+        raise InvalidArgument(
+            "alert.severity", f"{text[:40]!r} is not a valid severity", hint="use one of: info, warning, critical"
+        )
     return Severity[text.upper()] if text else None

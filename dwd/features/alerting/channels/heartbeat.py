@@ -30,7 +30,7 @@ class HeartbeatWorker:
         names = [one.name for one in self._store.known() if one.genie.heartbeat] if self._is_watching() else []
         for name, outcome in zip(names, await asyncio.gather(*map(self._ping, names)), strict=True):
             if not isinstance(outcome, Delivered):
-                message = f"the heartbeat of channel {name} was not pinged: {outcome.reason}"
+                message = f"heartbeat ping failed for channel {name}: {outcome.reason}"
                 raise Unavailable("alert.heartbeat_failed", message, hint=f"see `dwctl alert channels show {name}`")
         return Progress.IDLE
 

@@ -69,7 +69,7 @@ def _of_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outc
     if not refusals:
         return Delivered()
     recipient, code, said = min(refusals, key=lambda refusal: refusal[1])
-    reason = f"it answered {code} for {recipient}: {quoted(said, secrets)}"
+    reason = f"the server returned {code} for {recipient}: {quoted(said, secrets)}"
     return Retry(reason=reason) if code < 500 else Refused(reason=reason, hint="correct the channel's recipients")
 
 
@@ -78,12 +78,12 @@ def _of_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
         return _of_refusals([(one.recipient, one.code, one.message) for one in error.recipients], secrets)
     if isinstance(error, aiosmtplib.SMTPResponseException):
         if not 400 <= error.code < 600:
-            return Retry(reason="its answer cannot be read")
+            return Retry(reason="the server's response is malformed")
         if isinstance(error, aiosmtplib.SMTPAuthenticationError) and error.code >= 500:
-            return Refused(reason=f"it answered {error.code} to the user and password", hint=NEW_SECRET)
-        reason = f"it answered {error.code}: {quoted(error.message, secrets)}"
-        return Retry(reason=reason) if error.code < 500 else Refused(reason=reason, hint="look at the server's log")
+            return Refused(reason=f"the server rejected the user and password with {error.code}", hint=NEW_SECRET)
+        reason = f"the server returned {error.code}: {quoted(error.message, secrets)}"
+        return Retry(reason=reason) if error.code < 500 else Refused(reason=reason, hint="check the mail server's log")
     if isinstance(error, OSError | ValueError):
         return Retry(reason=failure_of(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds))
-    hint = "smtp:// needs STARTTLS, smtps:// is for port 465, and a user needs AUTH"
-    return Refused(reason=f"it lacks what the channel needs: {quoted(str(error), secrets)}", hint=hint)
+    hint = "smtp:// requires STARTTLS, smtps:// is for port 465, and a user requires AUTH"
+    return Refused(reason=f"the server does not support a required feature: {quoted(str(error), secrets)}", hint=hint)

@@ -20,11 +20,11 @@ from dwd.net.http.egress import EgressPolicy, posted
 from dwd.runtime import lazy
 from dwd.runtime.observability.metrics import Audience, counter
 
-ALLOW = "where this is meant, add the channel with --allow-network"
+ALLOW = "if this address is intended, add the channel with --allow-network"
 _HEADERS = {"Content-Type": "application/json", "User-Agent": f"dwd/{VERSION}"}
 _SENDS = counter(
     "dwd.alerting.sends",
-    "Attempts to send through a channel, which end as delivered, retry or refused",
+    "Notification delivery attempts, by outcome: delivered, retry or refused",
     "{attempt}",
     labels=("channel", "outcome"),
     needed_by=Audience.ON_CALL,
@@ -60,7 +60,7 @@ def request_for(channel: Channel, secrets: Secrets, notification: Notification, 
         case Kind.WEBHOOK:
             return webhook.request(secrets, notification, now_unix_ms)
         case Kind.EMAIL:
-            raise InvariantViolation("e-mail does not go by HTTP")
+            raise InvariantViolation("email is not sent over HTTP")
         case _:
             assert_never(channel.kind)
 

@@ -55,15 +55,15 @@ class ChannelStore:
         secret = to_json(secrets)
         size = len(to_json(channel)) + len(secret) + sum(len(to_json(one.value)) + len(one.sealed) for one in others)
         if len(others) >= CHANNELS_MAX or size > BYTES_MAX:
-            message = f"there is no room beside the {len(others)} channels of this cluster"
-            raise InvalidArgument("alert.channels_full", message, hint="`dwctl alert channels remove` makes room")
+            message = f"cannot add another channel: the cluster already has {len(others)}"
+            raise InvalidArgument("alert.channels_full", message, hint="remove one with `dwctl alert channels remove`")
         try:
             await self._records.put(channel.name, channel, expected=None if replace else ABSENT, secret=secret)
         except Conflict as error:
             if error.code != "meta.record_changed":
                 raise
-            message = f"there is a channel {channel.name} already"
-            raise AlreadyExists("alert.channel_exists", message, hint="--replace puts this one in its place") from None
+            message = f"channel {channel.name} already exists"
+            raise AlreadyExists("alert.channel_exists", message, hint="pass --replace to overwrite it") from None
 
     async def remove(self, name: str) -> None:
         """Raises NotFound."""
@@ -83,5 +83,5 @@ class ChannelStore:
 
 
 def _missing(name: str) -> NotFound:
-    hint = "`dwctl alert channels list` shows them"
-    return NotFound("alert.no_such_channel", f"there is no channel {name[:64]!r}", hint=hint)
+    hint = "see `dwctl alert channels list`"
+    return NotFound("alert.no_such_channel", f"channel {name[:64]!r} not found", hint=hint)

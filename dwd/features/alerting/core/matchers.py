@@ -35,7 +35,7 @@ def parse_matchers(texts: Iterable[str]) -> tuple[Matcher, ...]:
     """Reads matchers such as "node=n1" and "node=~edge-*". Raises InvalidArgument alert.matcher."""
     matchers = tuple(map(_parse, texts))
     if len(matchers) > MATCHERS_MAX:
-        raise InvalidArgument("alert.matcher", "there are too many matchers", hint=f"give at most {MATCHERS_MAX}")
+        raise InvalidArgument("alert.matcher", "too many matchers", hint=f"specify at most {MATCHERS_MAX}")
     return matchers
 
 
@@ -58,9 +58,9 @@ def _fits(text: str, pattern: str) -> bool:
 
 def _parse(text: str) -> Matcher:
     if (found := _FORM.fullmatch(text)) is None:
-        hint = "write it like node=n1, rule!=NodeDown or 'node=~edge-*'"
-        raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a matcher", hint=hint)
+        hint = "use the form node=n1, rule!=NodeDown or 'node=~edge-*'"
+        raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a valid matcher", hint=hint)
     if found[2].endswith("~") and _REGULAR.search(found[3]):
-        message = f"{text[:64]!r} looks like a regular expression, and would fit other alerts than you mean"
-        raise InvalidArgument("alert.matcher", message, hint="only * is special, for any text: 'node=~edge-*'")
+        message = f"{text[:64]!r} looks like a regular expression, which matchers do not support"
+        raise InvalidArgument("alert.matcher", message, hint="use * as the only wildcard, as in 'node=~edge-*'")
     return Matcher(label=found[1], operator=found[2], value=found[3])

@@ -23,15 +23,15 @@ def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[M
     for one in matchers:
         same = [other for other in matchers if other.label == one.label]
         if one.operator == "=" and not all_match(same, {one.label: one.value}):
-            hint = "an alert has to fit all matchers, so name one value at a time"
-            raise _refused(f"no alert fits {' and '.join(map(str, same))}", hint)
+            hint = "an alert must match all matchers, so specify one value at a time"
+            raise _refused(f"no alert can match {' and '.join(map(str, same))}", hint)
     needed = {one.label for one in matchers if not one.holds({})}
     of_rule = [one for one in matchers if one.label == "rule"]
     if needed and not any(
         needed <= _labels(rule) for name, rule in rules.items() if all_match(of_rule, {"rule": name})
     ):
-        message = f"no alert has all the labels of {' '.join(map(str, matchers))}"
-        raise _refused(message, "leave one out; `dwctl alert list` shows the labels of alerts")
+        message = f"no alert has all the labels in {' '.join(map(str, matchers))}"
+        raise _refused(message, "remove a matcher; `dwctl alert list` shows the labels of each alert")
     return matchers
 
 
@@ -47,13 +47,15 @@ def _checked(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
     if label == "rule":
         return _one_of(matcher, rules, "see `dwctl alert rules list`")
     if label == "severity":
-        return _one_of(matcher, [one.name.lower() for one in Severity], "say info, warning or critical")
+        return _one_of(matcher, [one.name.lower() for one in Severity], "use one of: info, warning, critical")
     if matcher.holds({}):  # every alert without that label fits
         return matcher
     if label not in (known := _all_labels(rules)):
-        raise _refused(f"no alert has a label {label!r}", f"the labels are {', '.join(sorted(known))}")
+        raise _refused(f"unknown alert label {label!r}", f"use one of: {', '.join(sorted(known))}")
     if label in _NAMES and re.search(r"[,|=/\s]" if matcher.operator.endswith("~") else r"[,|=/\s*]", value):
-        raise _refused(f"no {label} can be called {value!r}", f"name one, or write a pattern like '{label}=~a*'")
+        raise _refused(
+            f"{value!r} is not a valid {label} name", f"specify one name, or a pattern such as '{label}=~a*'"
+        )
     return matcher
 
 
@@ -64,7 +66,7 @@ def _one_of(matcher: Matcher, values: Collection[str], hint: str) -> Matcher:
     is_mistyped = matcher.operator == "!=" and matcher.value not in {"", *values} and (matcher.label == "rule" or close)
     if not is_mistyped and any(matcher.holds({matcher.label: value}) for value in values):
         return matcher
-    raise _refused(f"no {matcher.label} fits {matcher.value!r}", f"did you mean {close[0]}?" if close else hint)
+    raise _refused(f"no {matcher.label} matches {matcher.value!r}", f"did you mean {close[0]}?" if close else hint)
 
 
 def _all_labels(rules: Mapping[str, Rule]) -> set[str]:

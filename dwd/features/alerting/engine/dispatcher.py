@@ -108,5 +108,5 @@ async def send(channels: ChannelPort, channel: str, message: Notification) -> Ou
     try:
         return await channels.send(channel, message)
     except Exception as error:  # noqa: BLE001 - a bug in one vendor's code must end neither the node nor the others
-        _log.exception("a channel met an unexpected error", channel=channel)
-        return Retry(reason=f"an unexpected {type(error).__name__}; see the log")
+        _log.exception("unexpected error in an alert channel", channel=channel)
+        return Retry(reason=f"unexpected {type(error).__name__}; see the log")

@@ -15,21 +15,21 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 _ALERTS = gauge(
     "dwd.alerting.alerts",
-    "Alerts that are not resolved, muted ones too",
+    "Unresolved alerts, including muted ones",
     "{alert}",
     labels=("severity", "state"),
     needed_by=Audience.ON_CALL,
 )
 _WAITING = gauge(
     "dwd.alerting.outbox",
-    "Messages that wait for a channel",
+    "Notifications queued for a channel",
     "{message}",
     labels=("channel",),
     needed_by=Audience.ON_CALL,
 )
 _DEAD = gauge(
     "dwd.alerting.dead_letters",
-    "Messages for a channel that were given up",
+    "Notifications that permanently failed delivery to a channel",
     "{message}",
     labels=("channel",),
     needed_by=Audience.ON_CALL,

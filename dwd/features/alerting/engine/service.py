@@ -85,18 +85,18 @@ class AlertService:
 
         Raises NotFound, InvalidArgument.
         """
-        number = None if name in snapshot.config.rules else number_of(name, "a", "an alert, nor a rule")
+        number = None if name in snapshot.config.rules else number_of(name, "a", "an alert ID or rule name")
         for alert in snapshot.alerts:
             if name in {alert.name, alert.rule}:
                 return alert
         if number is None:
             hint = f"see `dwctl alert history rule={name}`"
-            raise NotFound("alert.not_found", f"the rule {name} has no open alert", hint=hint)
+            raise NotFound("alert.not_found", f"rule {name} has no open alert", hint=hint)
         if number <= snapshot.stored.head.numbers.get("alert", 0):
             async for alert in self.store.history(nearby=snapshot.stale):
                 if alert.number == number:
                     return alert
-        raise NotFound("alert.not_found", f"no alert {name} is kept", hint="see `dwctl alert list`")
+        raise NotFound("alert.not_found", f"alert {name} not found", hint="see `dwctl alert list`")
 
     async def send(self, key: str, report: Notification) -> int:
         """Puts a report into the outbox of each channel that takes reports, and returns how many those are.

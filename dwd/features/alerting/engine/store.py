@@ -128,7 +128,7 @@ class EngineStore:
         except Busy as error:
             if error.code != "meta.record_contended":
                 raise
-            raise Busy("alert.contended", "others keep changing the alerts", hint="try again") from None
+            raise Busy("alert.contended", "too many concurrent changes to alerts", hint="retry the command") from None
 
     async def message(self, number: int) -> Notification | None:
         """Returns None where all its deliveries are over."""

@@ -14,7 +14,7 @@ _UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
 
 def _counted(signal: Signal, says: str) -> Incomplete:
     """Each node counts the blocks of the shards that it leads."""
-    return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "the blocks of some shards have not been counted")
+    return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "block counts are missing for some shards")
 
 
 def _short(state: str) -> Signal:
@@ -28,42 +28,48 @@ RULES = (
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
-        summary="Some objects cannot be read",
-        meaning="More devices are down than the profiles of some blocks survive.",
-        impact="Reads of those objects fail. They are lost unless one of those devices comes back.",
-        diagnosis="See which devices are down. `dwctl heal list` names the objects.",
+        summary="Some objects are unreadable",
+        meaning="More devices are down than the profiles of some blocks can tolerate.",
+        impact="Reads of the affected objects fail. The objects are lost unless one of the devices comes back.",
+        diagnosis="Find the devices that are down. `dwctl heal list` shows the affected objects.",
         command="dwctl why cluster",
-        mitigation="Bring back any of those nodes or disks, and retire none. Otherwise restore the objects.",
+        mitigation=(
+            "Bring any of the failed nodes or disks back online, and do not retire them. If that is impossible, "
+            "restore the objects from a backup."
+        ),
         runbook="docs/how-to/backups.md#restore-from-a-backup",
         inhibits=tuple(Inhibition(rule=name) for name in ("BlocksDegraded", "BlocksExposed", "RepairsFailing")),
     ),
     Rule(
         name="BlocksExposed",
-        condition=_counted(_short("exposed"), "Blocks with no fragment to spare: {value}"),
+        condition=_counted(_short("exposed"), "Blocks with no redundancy left: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
-        summary="Some objects are one loss from unreadable",
-        meaning="Blocks lack fragments, and would not survive one more loss. Healing has not caught up.",
-        impact="The loss of one more node or device makes those objects unreadable.",
-        diagnosis="See whether healing goes on or waits for a device. It takes these blocks first.",
+        summary="Some objects have no redundancy left",
+        meaning="Some blocks are missing fragments and cannot tolerate another failure. Repair has not caught up.",
+        impact="If one more node or device fails, the affected objects become unreadable.",
+        diagnosis="Check whether repair is progressing or waiting for a device. These blocks are repaired first.",
         command="dwctl heal status",
-        mitigation="Restart no other node. Bring back what is down, or add a node. `dwctl heal pace` speeds it up.",
+        mitigation=(
+            "Do not restart other nodes. Bring failed nodes and devices back online, or add a node. Use `dwctl "
+            "heal pace` to speed up repair."
+        ),
         runbook="docs/how-to/nodes.md#replace-a-dead-node",
         inhibits=(Inhibition(rule="BlocksDegraded"),),
     ),
     Rule(
         name="BlocksDegraded",
-        condition=_counted(_short("degraded"), "Blocks that are not fully redundant: {value}"),
+        condition=_counted(_short("degraded"), "Degraded blocks: {value}"),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=MINUTE,
-        summary="Some objects have less redundancy than they should",
-        meaning="For an hour, blocks have lacked a fragment or had one on loan.",
-        impact="They survive fewer losses than their profile promises.",
-        diagnosis="See how far healing is, and what it waits for.",
+        summary="Some objects have reduced redundancy",
+        meaning="For an hour, some blocks have had a fragment missing or stored on a handoff device.",
+        impact="The affected objects tolerate fewer failures than their profile specifies.",
+        diagnosis="Check the progress of repair and whether anything blocks it.",
         command="dwctl heal status",
-        mitigation="Bring back what is down, or add devices on which the fragments can be rebuilt.",
+        mitigation="Bring failed nodes and devices back online, or add devices to rebuild the fragments on.",
         runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
@@ -73,41 +79,48 @@ RULES = (
         for_seconds=15 * MINUTE,
         clear_seconds=10 * MINUTE,
         summary="Some blocks cannot be repaired",
-        meaning="Repairs failed several times, and their blocks were parked to be tried later.",
-        impact="Those blocks stay short of fragments.",
-        diagnosis="Read why each repair failed.",
-        command="dwctl heal list --state parked",
-        mitigation="Remove the cause, then say `dwctl heal retry --all`.",
+        meaning="Repair of some blocks failed several times and was deferred.",
+        impact="The affected blocks remain degraded.",
+        diagnosis="Check the error of each failed repair.",
+        command="dwctl heal list --state parked",  # stored text
+        mitigation="Fix the cause, then run `dwctl heal retry --all`.",
         runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="FragmentsCorrupt",
-        condition=Rate(gain("dwd.blocks.bad_on_device", NODE, seconds=HOUR), 1, "Bad fragments found: {value}"),
+        condition=Rate(gain("dwd.blocks.bad_on_device", NODE, seconds=HOUR), 1, "Corrupt fragments found: {value}"),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
-        summary="Fragments have rotted on a device of {node}",
+        summary="Corrupt fragments found on a device of {node}",
         meaning="A scrub or a compaction found fragments that do not match their checksums.",
-        impact="They are rebuilt from the others, and no client gets wrong bytes. The disk may be failing.",
-        diagnosis="See on which device they were found.",
+        impact=(
+            "The fragments are rebuilt from healthy ones, and clients never receive corrupt data. The disk may be "
+            "failing."
+        ),
+        diagnosis="Identify the device with the corrupt fragments.",
         command="dwctl scrub status",
-        mitigation="Scrub that device again. Replace its disk if more are found.",
+        mitigation="Scrub the device again. Replace the disk if the scrub finds more corruption.",
         runbook="docs/how-to/disks.md#scrub-the-disks",
     ),
     Rule(
         name="WritesWeakened",
         condition=Rate(
-            gain("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE), 1, "Blocks with another profile: {value}"
+            gain("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE),
+            1,
+            "Blocks written with a substitute profile: {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=MINUTE,
-        summary="New objects do not get the profile {wanted}",
-        meaning="Too few devices are up for the profile, so another one stands in.",
-        impact="They are encoded anew later. They survive less only where the bucket allows a fallback.",
-        diagnosis="See which devices are missing.",
+        summary="New objects cannot be written with profile {wanted}",
+        meaning="Too few devices are up for the profile, so writes use a substitute profile.",
+        impact=(
+            "The objects are re-encoded later. Their fault tolerance is reduced only in buckets that allow a fallback."
+        ),
+        diagnosis="Find the devices that are down.",
         command="dwctl device list",
-        mitigation="Bring them back, or choose a profile that fits the cluster.",
+        mitigation="Bring the devices back online, or choose a profile that fits the cluster.",
         runbook="docs/how-to/buckets.md#choose-a-profile",
     ),
 )

@@ -9,49 +9,60 @@ RULES = (
     Rule(
         name="ControlQuorumLost",
         condition=Threshold(
-            flag("dwd.raft.control.leaderless", combine=Combine.MIN), says="No node knows a leader of control"
+            flag("dwd.raft.control.leaderless", combine=Combine.MIN), says="No node can see a control group leader"
         ),
         severity=Severity.CRITICAL,
         for_seconds=15,
         clear_seconds=0,
-        summary="Control has lost its quorum or cannot be written",
-        meaning="Most voters of control are down, cut off or unable to write. Nodes send this alert themselves.",
-        impact="Requests are refused, nothing can be changed, and no other alert is raised or resolved.",
-        diagnosis="See which nodes answer, and whether their disks are full.",
+        summary="The control group has lost quorum or cannot commit writes",
+        meaning=(
+            "Most voters of the control group are down, partitioned or unable to write. Each node sends this "
+            "alert directly."
+        ),
+        impact="Requests are rejected, no changes can be made, and no other alert can fire or resolve.",
+        diagnosis="Check which nodes respond and whether their disks are full.",
         command="dwctl status",
-        mitigation="Start the nodes, fix the network or free space. Recover the quorum only if they are lost for good.",
+        mitigation=(
+            "Start the nodes, fix the network or free disk space. Use quorum recovery only if the nodes are "
+            "permanently lost."
+        ),
         runbook="docs/how-to/quorum.md",
     ),
     Rule(
         name="GroupsWithoutLeader",
-        condition=Threshold(LEADERLESS, says="Groups of which it knows no leader: {value}"),
+        condition=Threshold(LEADERLESS, says="Groups without a known leader: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=30,
-        summary="Groups on {node} have no leader",
-        meaning="Some groups with a replica on this node have lost their quorum, or the node is cut off from them. "
-        "The leader of control also reports the shards that have no living replica.",
-        impact="Every request for a key of those shards is refused.",
-        diagnosis="Find the groups, and which of their voters do not answer.",
+        summary="Raft groups on {node} have no leader",
+        meaning=(
+            "Some Raft groups with a replica on this node have lost quorum, or the node is partitioned from them. "
+            "The control group leader also reports shards that have no live replica."
+        ),
+        impact="All requests for keys in the affected shards are rejected.",
+        diagnosis="Find the affected groups and their unreachable voters.",
         command="dwctl raft status",
-        mitigation="Start the missing nodes, or mend the network. Recover the quorum only if they are lost for good.",
+        mitigation=(
+            "Start the missing nodes or fix the network. Use quorum recovery only if the nodes are permanently lost."
+        ),
         runbook="docs/how-to/quorum.md",
         inhibits=(Inhibition(rule="WorkerFailing"),),
     ),
     Rule(
         name="QuorumAtRisk",
         condition=Threshold(
-            level("dwd.raft.at_risk", combine=Combine.SUM), says="Groups that stop if one more voter is lost: {value}"
+            level("dwd.raft.at_risk", combine=Combine.SUM),
+            says="Groups that lose quorum if one more voter fails: {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=30,
-        summary="Some groups have no vote to spare",
-        meaning="Voters are down, and some groups are left with a bare majority.",
-        impact="The loss or the restart of one more node stops those groups.",
-        diagnosis="See which losses would stop a group.",
+        summary="Some Raft groups are one failure away from losing quorum",
+        meaning="Voters are down, and some groups have only the minimum number needed for a quorum.",
+        impact="If one more node fails or restarts, the affected groups become unavailable.",
+        diagnosis="Check which failures would make a group lose quorum.",
         command="dwctl topology tree",
-        mitigation="Restart no other node. Bring the missing voters back, or replace their nodes.",
+        mitigation="Do not restart other nodes. Bring the missing voters back online, or replace their nodes.",
         runbook="docs/how-to/nodes.md#replace-a-dead-node",
     ),
     Rule(
@@ -59,75 +70,82 @@ RULES = (
         condition=Rate(
             gain("dwd.raft.leader_changes", "group", seconds=10 * MINUTE, combine=Combine.MAX),
             20,
-            "Its leader or term changed {value} times",
+            "The leader or term changed {value} times",
         ),
         severity=Severity.WARNING,
         for_seconds=2 * MINUTE,
         clear_seconds=5 * MINUTE,
-        summary="The leader of group {group} keeps changing",
-        meaning="The group holds one election after another. A lossy link or an overloaded node is the usual cause.",
-        impact="Requests to the group wait during each election, and some fail.",
-        diagnosis="The group's events say who won each election, and why it was held.",
+        summary="Frequent leader changes in group {group}",
+        meaning="The group is holding repeated elections. The usual cause is packet loss or an overloaded node.",
+        impact="Requests to the group stall during each election, and some fail.",
+        diagnosis="Check the group's events for the winner and the cause of each election.",
         command="dwctl events --shard {group} --since 30m",
-        mitigation="Mend the link or relieve the node. `dwctl failover node` keeps a node from leading meanwhile.",
+        mitigation=(
+            "Fix the network link or reduce the load on the node. Meanwhile, use `dwctl failover node` to keep "
+            "the node from becoming leader."
+        ),
         runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="FollowerLagging",
         condition=Threshold(
-            level("dwd.raft.follower.lag", NODE), Is.ABOVE, 10_000, "The slowest follower lacks {value} entries"
+            level("dwd.raft.follower.lag", NODE), Is.ABOVE, 10_000, "The slowest follower is {value} entries behind"
         ),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
         clear_seconds=5 * MINUTE,
-        summary="A follower of a group that {node} leads is far behind",
-        meaning="A replica does not keep up with its leader.",
-        impact="It cannot take over, and commits would wait for it if another voter were lost.",
-        diagnosis="Find the group and the member that is behind. Then measure that node's disk and links.",
+        summary="A follower is lagging in a group led by {node}",
+        meaning="A replica is not keeping up with its leader.",
+        impact="The replica cannot take over as leader. If another voter fails, commits will wait for this replica.",
+        diagnosis="Find the group and the lagging member, then benchmark that node's disk and network.",
         command="dwctl raft status",
-        mitigation="Mend that disk or link, or move the shard to another node.",
+        mitigation="Fix the disk or network link, or move the shard to another node.",
         runbook="docs/how-to/shards.md#move-a-shard",
     ),
     Rule(
         name="LogDiskSlow",
-        condition=Threshold(flag("dwd.raft.disk_slow", NODE), says="Its log takes far longer to sync than it should"),
+        condition=Threshold(
+            flag("dwd.raft.disk_slow", NODE), says="Syncing the Raft log takes much longer than expected"
+        ),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=5 * MINUTE,
-        summary="The log disk of {node} is slow",
-        meaning="The disk of `data_dir` syncs slowly, and the disk of another node is at least twice as fast.",
-        impact="The node gives away what it leads. Commits slow down when they need its vote.",
-        diagnosis="Measure the disk, and see what else writes to it.",
+        summary="The Raft log disk of {node} is slow",
+        meaning="Syncs to the `data_dir` disk are slow, and another node's disk is at least twice as fast.",
+        impact="The node transfers leadership to other nodes. Commits that need its vote are slower.",
+        diagnosis="Benchmark the disk, and check what else writes to it.",
         command="dwctl debug perf --node {node} --only disk",
-        mitigation="Give `data_dir` a solid-state disk of its own, or replace the disk.",
+        mitigation="Move `data_dir` to a dedicated SSD, or replace the disk.",
         runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ReplicaBroken",
-        condition=Threshold(level("dwd.raft.broken", NODE), says="Replicas that failed or are quarantined: {value}"),
+        condition=Threshold(level("dwd.raft.broken", NODE), says="Failed or quarantined replicas: {value}"),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
         clear_seconds=MINUTE,
-        summary="A replica on {node} is broken",
-        meaning="A replica stopped serving or is not trusted, and ten minutes have not been enough to fill it anew.",
-        impact="Its group has one good copy less.",
-        diagnosis="See why it stopped, and whether a snapshot is on its way.",
+        summary="A metadata replica on {node} has failed",
+        meaning="A replica has stopped serving or is quarantined, and has not been rebuilt within ten minutes.",
+        impact="The group has one fewer healthy replica.",
+        diagnosis="Check why the replica stopped and whether a snapshot transfer is in progress.",
         command="dwctl raft status",
-        mitigation="Let a running transfer end. If the disk is at fault, replace it.",
+        mitigation="Wait for any snapshot transfer to finish. If the disk is faulty, replace it.",
         runbook="docs/how-to/disks.md#replace-a-disk",
     ),
     Rule(
         name="MetadataRot",
-        condition=Rate(gain("dwd.meta.rot", NODE, "group", seconds=HOUR), 1, "Scans that found changed rows: {value}"),
+        condition=Rate(gain("dwd.meta.rot", NODE, "group", seconds=HOUR), 1, "Scans that found corrupt rows: {value}"),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
-        summary="Metadata of group {group} has rotted on {node}",
-        meaning="A scan read other rows than were written. The node's disk or memory changes data.",
-        impact="The replica is filled anew from the others. A group with one voter has nowhere to get it from.",
-        diagnosis="See how the group stands. Then check the machine's memory and disk.",
+        summary="Metadata of group {group} is corrupt on {node}",
+        meaning="A scan found rows that differ from what was written. The node's disk or memory is corrupting data.",
+        impact=(
+            "The replica is rebuilt from the other replicas. A group with a single voter has no copy to rebuild from."
+        ),
+        diagnosis="Check the status of the group, then test the machine's memory and disk.",
         command="dwctl raft status {group}",
-        mitigation="Replace the faulty part. If the group has no other replica, restore a backup.",
+        mitigation="Replace the faulty hardware. If the group has no other replica, restore from a backup.",
         runbook="docs/how-to/disks.md#replace-a-disk",
     ),
 )

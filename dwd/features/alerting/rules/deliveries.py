@@ -8,17 +8,17 @@ RULES = (
     Rule(
         name="AlertDeliveryFailed",
         condition=Threshold(
-            level("dwd.alerting.dead_letters", "channel", of_leader=True), says="Messages given up: {value}"
+            level("dwd.alerting.dead_letters", "channel", of_leader=True), says="Undeliverable notifications: {value}"
         ),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=0,
-        summary="Alerts do not reach the channel {channel}",
-        meaning="The channel refused a message, or did not take it however often it was tried.",
-        impact="Whoever relies on that channel has missed an alert.",
-        diagnosis="Read what the channel answered.",
+        summary="Alert delivery to channel {channel} is failing",
+        meaning="The channel rejected a notification, or all delivery attempts failed.",
+        impact="Recipients on this channel have missed an alert.",
+        diagnosis="Check the error that the channel returned.",
         command="dwctl alert outbox list --channel {channel}",
-        mitigation="Mend the channel's key or address. Then retry the deliveries, or drop them.",
+        mitigation="Fix the channel's key or address, then retry or drop the failed deliveries.",
         runbook="docs/how-to/alerting.md#send-alerts-to-a-pager",
         group_by=("channel",),
     ),

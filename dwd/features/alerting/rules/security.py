@@ -13,7 +13,7 @@ from dwd.runtime.observability.query import NODE, Combine
 _NODE_LEFT = level("dwd.node.certificate.left", NODE, unit=Unit.SECONDS, combine=Combine.MIN)
 _OPERATOR_LEFT = level("dwd.operators.certificate.left", "operator", unit=Unit.SECONDS)
 _AUTHORITY_LEFT = level("dwd.node.authority.left", "authority", unit=Unit.SECONDS, combine=Combine.MIN)
-_LEFT = "Time left: {value}"
+_LEFT = "Expires in {value}"
 # A certificate that is made to last a week always has under 21 days left. The flags say that renewing is overdue.
 _NODE_OVERDUE = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="soon"))
 _NODE_URGENT = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="urgent"))
@@ -34,11 +34,11 @@ RULES = (
         for_seconds=10 * MINUTE,
         clear_seconds=MINUTE,
         summary="The certificate of {node} is not being renewed",
-        meaning="A node renews its certificate when a third of its life is left. This one has not.",
-        impact="When it ends, the other nodes refuse this one.",
-        diagnosis="Read why renewing fails.",
+        meaning="A node renews its certificate when a third of its lifetime remains. This node has not done so.",
+        impact="When the certificate expires, the other nodes will reject this node.",
+        diagnosis="Check the renewal error.",
         command="dwctl node show {node}",
-        mitigation="Remove the cause, such as an `identity_dir` that cannot be written. The node tries again.",
+        mitigation="Fix the cause, such as an `identity_dir` that is not writable. The node retries automatically.",
         runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
     ),
     Rule(
@@ -47,12 +47,15 @@ RULES = (
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
-        summary="The certificate of {node} is about to end",
-        meaning="Renewing has been failing for most of the time that there was for it.",
-        impact="When it ends, the other nodes refuse this one. Nodes that joined together end together.",
-        diagnosis="Read why renewing fails.",
+        summary="The certificate of {node} expires soon",
+        meaning="Renewal has been failing for most of the renewal window.",
+        impact=(
+            "When the certificate expires, the other nodes will reject this node. Certificates of nodes that "
+            "joined together expire together."
+        ),
+        diagnosis="Check the renewal error.",
         command="dwctl node show {node}",
-        mitigation="Remove the cause now. After the end, the node's identity has to be recovered by hand.",
+        mitigation="Fix the cause now. After expiry, the node's identity must be recovered manually.",
         runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
         inhibits=(Inhibition(rule="CertificateEnding", equal=(NODE,)),),
     ),
@@ -62,12 +65,12 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
         clear_seconds=MINUTE,
-        summary="The certificate authority {authority} ends soon",
-        meaning="An authority that the nodes trust ends within half a year. It does not renew itself.",
-        impact="Every certificate that it signed ends with it, and the cluster stops.",
-        diagnosis="See whether it is the one that signs.",
+        summary="Certificate authority {authority} expires soon",
+        meaning="A CA that the nodes trust expires within 180 days. CAs are not renewed automatically.",
+        impact="All certificates signed by this CA expire with it, and the cluster stops working.",
+        diagnosis="Check whether this is the CA that currently signs certificates.",
         command="dwctl cluster authority show",
-        mitigation="Rotate the authority. Drop one that signs no more.",
+        mitigation="Rotate the CA. If it no longer signs certificates, drop it.",
         runbook="docs/how-to/certificates.md#rotate-the-certificate-authority",
     ),
     Rule(
@@ -76,26 +79,33 @@ RULES = (
         severity=Severity.INFO,
         for_seconds=10 * MINUTE,
         clear_seconds=MINUTE,
-        summary="The certificate of the operator {operator} is ending",
-        meaning="Any use of dwctl renews an operator's certificate. This operator has not used it for a long time.",
-        impact="After the end, the operator and any script that acts as them are locked out.",
-        diagnosis="See who it is, and whether they still need access.",
+        summary="The certificate of operator {operator} expires soon",
+        meaning=(
+            "dwctl renews an operator's certificate automatically when it is used. This operator has not used "
+            "dwctl for a long time."
+        ),
+        impact="After expiry, the operator and any scripts that use this identity are locked out.",
+        diagnosis="Check whether the operator still needs access.",
         command="dwctl operator show {operator}",
-        mitigation="Have them run `dwctl operator renew`, or revoke them.",
+        mitigation="Ask the operator to run `dwctl operator renew`, or revoke the operator.",
         runbook="docs/how-to/access.md#add-an-operator",
     ),
     Rule(
         name="SignInsRefused",
-        condition=Rate(gain("dwd.authentication.refused", "door", seconds=5 * MINUTE), 100, "{value} were refused"),
+        condition=Rate(
+            gain("dwd.authentication.refused", "door", seconds=5 * MINUTE),
+            100,
+            "{value} requests failed authentication",
+        ),
         severity=Severity.WARNING,
         for_seconds=2 * MINUTE,
         clear_seconds=5 * MINUTE,
-        summary="Many callers fail to authenticate at the {door} door",
-        meaning="Somebody guesses keys or tokens, or an application goes on with one that was revoked.",
-        impact="They were all refused. If it is an application of yours, it does not work.",
-        diagnosis="See from which addresses they come.",
+        summary="High rate of authentication failures on the {door} API",  # stored text
+        meaning="Someone is guessing keys or tokens, or an application is still using revoked credentials.",
+        impact="All of these requests were rejected. If they come from one of your applications, it is not working.",
+        diagnosis="Check the source addresses of the requests.",
         command="dwctl security status",
-        mitigation="Give the application its new key, or block the address. Rotate keys that may have leaked.",
+        mitigation="Update the application's key, or block the address. Rotate any keys that may have leaked.",
         runbook="docs/how-to/encryption.md#rotate-keys",
     ),
     Rule(
@@ -104,12 +114,17 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="The detector {detector} has seen an attack",
-        meaning="Somebody guesses secrets, probes for keys or buckets, or uses a key in a way that its owner does not.",
-        impact="A key may be slowed or locked out. If the requests were an application's own, it may not work.",
-        diagnosis="See who it was, and what was done about it.",
+        summary="Possible attack detected by {detector}",
+        meaning="A client is guessing secrets, probing for keys or buckets, or using a key in an unusual way.",
+        impact=(
+            "A key may be throttled or locked out. If the requests came from a legitimate application, it may "
+            "stop working."
+        ),
+        diagnosis="Check who sent the requests and which action was taken.",
         command="dwctl security events --detector {detector}",
-        mitigation="Replace a key that may have leaked. Unlock an honest client, and put it on the allow-list.",
+        mitigation=(
+            "Replace any key that may have leaked. If the client is legitimate, unlock it and add it to the allow-list."
+        ),
         runbook="docs/how-to/attacks.md#respond-to-an-attack",
     ),
     Rule(
@@ -118,12 +133,16 @@ RULES = (
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="The detector {detector} has seen objects being destroyed",
-        meaning="A caller with a valid key deletes many objects after a change of privileges, or encrypts them.",
-        impact="Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.",
-        diagnosis="See which key it is, and whether it was locked out.",
+        summary="Destruction of objects detected by {detector}",
+        meaning=(
+            "A client with a valid key is deleting many objects after a privilege change, or is encrypting objects."
+        ),
+        impact=(
+            "Without versioning or a backup, the objects are lost. The attack continues unless the key was locked out."
+        ),
+        diagnosis="Identify the key, and check whether it was locked out.",
         command="dwctl security events --detector {detector}",
-        mitigation="Disable the key now, for a lockout ends by itself. Then restore what was destroyed.",
+        mitigation="Disable the key now, because lockouts expire. Then restore the affected objects.",
         runbook="docs/how-to/attacks.md#respond-to-an-attack",
     ),
     Rule(
@@ -132,28 +151,34 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="A query looks like SQL injection by {technique}",
-        meaning="Somebody attacks an application that sends queries, or probes with a key or token of their own.",
-        impact="No query reads more than its caller may. An application may show its own data to the wrong person.",
-        diagnosis="See whose queries they are, and whether they were refused.",
+        summary="Possible SQL injection detected ({technique})",
+        meaning="Someone is attacking an application that sends queries, or is probing with their own key or token.",
+        impact=(
+            "Queries cannot exceed the caller's permissions, but an application may expose its own data to the "
+            "wrong user."
+        ),
+        diagnosis="Check who sent the queries and whether they were rejected.",
         command="dwctl sql history --suspicious",
-        mitigation="Have the application send values as parameters. Revoke a key or token that may have leaked.",
+        mitigation="Change the application to use query parameters. Revoke any key or token that may have leaked.",
         runbook="docs/how-to/queries.md#limit-and-watch-queries",
     ),
     Rule(
         name="SiemBehind",
         condition=Threshold(
-            level("dwd.siem.lag", "sink", unit=Unit.SECONDS), Is.ABOVE, 15 * MINUTE, "A record has waited for {value}"
+            level("dwd.siem.lag", "sink", unit=Unit.SECONDS),
+            Is.ABOVE,
+            15 * MINUTE,
+            "The oldest undelivered record is {value} old",
         ),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
-        summary="The sink {sink} is behind the audit trail",
-        meaning="The sink is down, refuses its token, or takes events more slowly than they come.",
-        impact="Whoever watches that sink does not see what happens. It is sent all of it once it is back.",
-        diagnosis="Read why sending fails.",
+        summary="Audit log delivery to SIEM sink {sink} is lagging",
+        meaning="The sink is down, rejects the token, or cannot keep up with the event rate.",
+        impact="Recent activity is not visible in the SIEM. The backlog is delivered when the sink recovers.",
+        diagnosis="Check the delivery error.",
         command="dwctl security siem list",
-        mitigation="Mend the sink, or add it anew with `--replace`. Remove a sink that is gone for good.",
+        mitigation="Fix the sink, or add it again with `--replace`. Remove the sink if it is no longer used.",
         runbook="docs/how-to/audit-log.md#send-the-audit-log-to-a-siem",
     ),
 )

@@ -17,7 +17,7 @@ BUILT_IN: dict[str, tuple[Rule, ...]] = {
     "Requests": requests.RULES,
     "Security": security.RULES,
     "Regions and webhooks": regions.RULES,
-    "Objectives and alerts": deliveries.RULES,
+    "SLOs and alert delivery": deliveries.RULES,
 }
 
 

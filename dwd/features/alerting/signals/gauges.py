@@ -8,49 +8,49 @@ Values = Iterator[tuple[Gauge, float, Mapping[str, Label]]]
 
 MEMBER_DOWN = gauge(
     "dwd.cluster.member.down",
-    "1 for a node that control has marked down; from control's leader",
+    "1 for a node that is marked down; reported by the control group leader",
     labels=("member",),
     needed_by=Audience.ON_CALL,
 )
 MEMBER_IN_MAINTENANCE = gauge(
     "dwd.cluster.member.maintenance",
-    "1 for a node that is in maintenance; from control's leader",
+    "1 for a node that is in maintenance; reported by the control group leader",
     labels=("member",),
     needed_by=Audience.ON_CALL,
 )
 MEMBER_FAILED_OVER = gauge(
     "dwd.cluster.member.failed_over",
-    "1 for a node that is failed over; from control's leader",
+    "1 for a node that is failed over; reported by the control group leader",
     labels=("member",),
     needed_by=Audience.ON_CALL,
 )
 VERSIONS = gauge(
     "dwd.cluster.versions",
-    "Different versions of the metadata that the nodes' daemons are made for; from control's leader",
+    "Number of distinct metadata versions that the nodes support; reported by the control group leader",
     "{version}",
     needed_by=Audience.ON_CALL,
 )
 JOB_STALLED = gauge(
     "dwd.jobs.stalled",
-    "Time since a job last advanced; from control's leader",
+    "Time since a job last made progress; reported by the control group leader",
     "s",
     labels=("job_id", "kind"),
     needed_by=Audience.ON_CALL,
 )
 OPERATOR_OVERDUE = gauge(
     "dwd.operators.certificate.overdue",
-    "1 for an operator whose certificate should have been renewed; from control's leader",
+    "1 for an operator whose certificate renewal is overdue; reported by the control group leader",
     labels=("operator",),
     needed_by=Audience.ON_CALL,
 )
 UPGRADE_HALTED = gauge(
     "dwd.upgrade.halted",
-    "1 while an upgrade is stopped, paused or without its job; from control's leader",
+    "1 while an upgrade is stopped, paused or has no job; reported by the control group leader",
     needed_by=Audience.ON_CALL,
 )
 UPGRADE_UNFINALIZED = gauge(
     "dwd.upgrade.unfinalized",
-    "Time that a complete upgrade has waited for an operator to finalise it; from control's leader",
+    "Time that a completed upgrade has been waiting to be finalized; reported by the control group leader",
     "s",
     needed_by=Audience.ON_CALL,
 )
@@ -66,27 +66,30 @@ OF_THE_LEADER = (
 )
 
 CONTROL_LEADERLESS = gauge(
-    "dwd.raft.control.leaderless", "1 while this node knows no leader of control", needed_by=Audience.ON_CALL
+    "dwd.raft.control.leaderless", "1 while this node sees no control group leader", needed_by=Audience.ON_CALL
 )
 LEADERLESS = gauge(
     "dwd.raft.leaderless",
-    "Groups with a replica here that knows no leader; control's leader adds shards with no living replica",
+    "Groups whose replica on this node sees no leader; the control group leader adds shards with no live replica",
     "{group}",
     needed_by=Audience.ON_CALL,
 )
 AT_RISK = gauge(
     "dwd.raft.at_risk",
-    "Groups led here that have a voter down and no vote to spare",
+    "Groups led by this node that have a voter down and cannot tolerate another failure",
     "{group}",
     needed_by=Audience.ON_CALL,
 )
 BROKEN = gauge(
-    "dwd.raft.broken", "Replicas here that have failed or are quarantined", "{replica}", needed_by=Audience.ON_CALL
+    "dwd.raft.broken",
+    "Replicas on this node that have failed or are quarantined",
+    "{replica}",
+    needed_by=Audience.ON_CALL,
 )
-NODE_FULL = gauge("dwd.node.full", "1 while the disk of this node's metadata is full", needed_by=Audience.ON_CALL)
+NODE_FULL = gauge("dwd.node.full", "1 while this node's metadata disk is full", needed_by=Audience.ON_CALL)
 CERTIFICATE_OVERDUE = gauge(
     "dwd.node.certificate.overdue",
-    "1 when this node's certificate should have been renewed, by how urgent that is",
+    "1 while renewal of this node's certificate is overdue, by urgency",
     labels=("urgency",),
     needed_by=Audience.ON_CALL,
 )
@@ -98,27 +101,27 @@ DEVICE_STATE = gauge(
 )
 BLOCKS_SHORT = gauge(
     "dwd.blocks.short",
-    "Blocks of the shards led here that are degraded, exposed or unreadable",
+    "Blocks that are degraded, exposed or unreadable, in shards led by this node",
     "{block}",
     labels=("state",),
     needed_by=Audience.ON_CALL,
 )
 UNCOUNTED = gauge(
     "dwd.blocks.uncounted",
-    "Shards here whose blocks nobody has counted, because their leader is new or missing",
+    "Shards on this node whose blocks have not been counted because their leader is new or missing",
     "{shard}",
     needed_by=Audience.ON_CALL,
 )
 WORKER_FAILURES = gauge(
     "dwd.runtime.worker.failures",
-    "Failures in a row of each worker that has ever failed",
+    "Consecutive failures of each worker that has failed at least once",
     "{failure}",
     labels=("worker",),
     needed_by=Audience.ON_CALL,
 )
 WORKER_PAUSED = gauge(
     "dwd.runtime.worker.paused",
-    "1 for a worker that is paused, and 0 for one that was",
+    "1 for a paused worker, 0 after it is resumed",
     labels=("worker",),
     needed_by=Audience.ON_CALL,
 )

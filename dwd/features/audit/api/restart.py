@@ -30,7 +30,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     if (founded := await restart.founded()) is not None:
         await _require_lost(context)
         sealed = await retention_context(context).archive.current()
-        lost = f"its records after {sealed.sealed} are" if sealed.sealed else "all its records are"
+        lost = f"its records after {sealed.sealed} were" if sealed.sealed else "all its records were"
         note = AuditEvent(
             at_ms=context.clock.unix_ms(),
             kind=Kind.ADMIN,
@@ -39,13 +39,15 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
             user=by,
             bucket=sealed.bucket,
             purpose=reason,
-            detail=f"no replica of the earlier trail is left; {lost} in no sealed segment, and lost",
+            detail=f"no replica of the previous audit log remains; {lost} not archived and are lost",
         )
         await restart.order(founded, context.node, note)
     deadline = context.clock.monotonic() + FOUNDING_SECONDS
     while not context.meta.has_trail() or (founded and restart.count() <= founded.value.restarts):
         if context.clock.monotonic() > deadline:
-            raise Unavailable("audit.founding", "the new trail is not there yet", hint="see `dwctl worker list`")
+            raise Unavailable(
+                "audit.founding", "the new audit log has not been created yet", hint="see `dwctl worker list`"
+            )
         await asyncio.sleep(POLL_SECONDS)
     await retention_context(context).history.reader.root_now()
 
@@ -57,14 +59,14 @@ async def _require_lost(context: FeatureContext) -> None:
     if holders := [name for name, answer in names if answer]:
         raise SafetyRefused(
             "audit.replica_left",
-            f"the trail still has a replica on {first_few(holders)}",
-            hint="if it has no quorum, run `dwctl cluster recover plan`; remove a node whose replica cannot be used",
+            f"the audit log still has a replica on {first_few(holders)}",
+            hint="if it has lost quorum, run `dwctl cluster recover plan`; remove any node whose replica is unusable",
         )
     if silent := [name for name, answer in names if answer is None]:
         raise SafetyRefused(
             "audit.node_silent",
-            f"a replica of the trail may be left on {first_few(silent)}, which did not answer",
-            hint="start that node, or run `dwctl node remove NAME --force` if it is gone for good",
+            f"an audit log replica may remain on {first_few(silent)}, which did not respond",
+            hint="start the node, or run `dwctl node remove NAME --force` if it is permanently lost",
         )
 
 

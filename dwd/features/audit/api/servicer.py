@@ -143,7 +143,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return await self._status(self._retention.archive.state())
 
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
-        kind = parse_choice(AnchorKind, request.kind, "kind of anchor", "audit.word")
+        kind = parse_choice(AnchorKind, request.kind, "anchor kind", "audit.word")
         row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
         return anchor_message(request.name, await self._anchors.add(request.name, row))
 
@@ -193,7 +193,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
 def _natural(number: int, name: str) -> int:
     if number < 0:
-        raise InvalidArgument("audit.negative", f"the {name} is negative", hint="give 0 or more")
+        raise InvalidArgument("audit.negative", f"the {name} cannot be negative", hint="specify 0 or more")
     return number
 
 
@@ -205,7 +205,9 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
     """Raises InvalidArgument. A mistyped word must not look as if nothing had happened."""
     since, until = wanted.since_unix_ms, wanted.until_unix_ms
     if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
-        raise InvalidArgument("audit.period", "the period is empty", hint="let it begin after 1970, and before its end")
+        raise InvalidArgument(
+            "audit.period", "the time range is empty", hint="specify a start time after 1970 and before the end time"
+        )
     texts = {name: getattr(wanted, name) for name in (*MATCHED, "target_prefix")}
     if wanted.kind:
         texts["kind"] = parse_choice(Kind, wanted.kind, "kind", "audit.word").value
@@ -277,9 +279,9 @@ class AuditFilters:
         word = text.strip().lower()
         meant = [one for one in self._actions if word in {one.lower(), one.lower().partition(":")[2]}]
         if len(meant) > 1:
-            raise no_match(f"several actions are called {text!r}", f"say {' or '.join(meant)}")
+            raise no_match(f"action {text!r} is ambiguous", f"specify {' or '.join(meant)}")
         if not meant:
-            raise unknown("action", text, self._actions, "name one, like s3:GetObject or admin:CreateUser")
+            raise unknown("action", text, self._actions, "specify an action such as s3:GetObject or admin:CreateUser")
         return meant[0]
 
 
@@ -287,4 +289,6 @@ def _address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text.strip(" []")))
     except ValueError:
-        raise no_match(f"{text[:64]!r} is no IP address", "name one address, without a port or a network") from None
+        raise no_match(
+            f"{text[:64]!r} is not a valid IP address", "specify a single address, without a port or prefix length"
+        ) from None

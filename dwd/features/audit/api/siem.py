@@ -91,7 +91,9 @@ async def _check_identity(identity: str) -> None:
     try:
         await asyncio.to_thread(client_context, b"", identity)
     except ssl.SSLError:
-        raise bad_sink("the secret is no certificate with its key", "give both in one PEM file, unencrypted") from None
+        raise bad_sink(
+            "the secret is not a certificate with its private key", "put both in one unencrypted PEM file"
+        ) from None
 
 
 def _info(sink: Sink, last: int | None) -> pb.Sink:

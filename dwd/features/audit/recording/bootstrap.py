@@ -116,14 +116,14 @@ class Restart:
     async def founded(self) -> Kept[BootstrapState] | None:
         """Returns the record of the current group, or None while one is being created. Raises Conflict."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise too_early("a restart of the audit trail", RENEWAL_VERSION)
+            raise too_early("restarting the audit log", RENEWAL_VERSION)
         return await self._groups.find(NAME)
 
     async def order(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:
         """Requests the restart. The group must have no replica left. Raises Conflict if a newer group exists."""
         claim = await self._claims.find(NAME)
         if claim is None:
-            raise InvariantViolation("the audit trail has a group, and no key")
+            raise InvariantViolation("the audit log has a group but no key")
         new = BootstrapState(
             node=founder,
             at_ms=note.at_ms,

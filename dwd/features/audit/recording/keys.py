@@ -82,11 +82,11 @@ class Keys:
     async def rotate(self) -> None:
         """Puts a new key in the place of the present one. Call `bound` next. Raises Conflict, InvalidArgument."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise too_early("a new key for the audit trail", RENEWAL_VERSION)
+            raise too_early("rotating the audit log key", RENEWAL_VERSION)
         kept = await self._find()
         old = self._opened(kept)
         if len(old.former) >= FORMER_KEYS_MAX:
-            raise InvalidArgument("audit.keys", f"the key of the trail can be rotated at most {FORMER_KEYS_MAX} times")
+            raise InvalidArgument("audit.keys", f"the audit log key can be rotated at most {FORMER_KEYS_MAX} times")
         former = (*old.former, FormerKey(public=old.public, retired_ms=self._clock.unix_ms()))
         secret = Ed25519PrivateKey.generate().private_bytes_raw() + old.tag_secret
         await self._records.put(NAME, replace(kept.value, former=former), expected=kept.revision, secret=secret)

@@ -9,54 +9,56 @@ from dwd.features.audit.recording.core.backlog import RecorderStatus
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 
 RECORDED = counter(
-    "dwd.audit.recorded", "Acts that this node brought into the trail", "{act}", needed_by=Audience.AUDITORS
+    "dwd.audit.recorded", "Events that this node wrote to the audit log", "{act}", needed_by=Audience.AUDITORS
 )
 LOST = counter(
     "dwd.audit.lost",
-    "Acts that never reached the trail, because the spool overflowed or was damaged",
+    "Audit events lost because the spool overflowed or was corrupt",
     "{act}",
     labels=("reason",),
     needed_by=Audience.ON_CALL,
 )
 CHAIN_BREAKS = counter(
     "dwd.audit.chain_breaks",
-    "Reads, scans and comparisons that found a replica of the trail wrong",
+    "Reads, scans and comparisons that detected a corrupt audit log replica",
     "{finding}",
     needed_by=Audience.ON_CALL,
 )
 FULL = gauge(
     "dwd.audit.full",
-    "1 while this node refuses anonymous access to audited buckets for lack of space, and 2 while it refuses all",
+    "1 while this node rejects anonymous access to audited buckets for lack of space, 2 while it rejects all access",
     needed_by=Audience.ON_CALL,
 )
 ANCHOR_BEHIND = gauge(
     "dwd.audit.anchor.behind",
-    "Age of the oldest signed root that an anchor lacks",
+    "Age of the oldest signed root not yet stored by an anchor",
     "s",
     labels=("anchor",),
     needed_by=Audience.AUDITORS,
 )
 SIEM_LAG = gauge(
     "dwd.siem.lag",
-    "Age of the oldest record that a sink does not have yet, on the node that sends",
+    "Age of the oldest record not yet delivered to a sink; reported by the sending node",
     "s",
     labels=("sink",),
     needed_by=Audience.ON_CALL,
 )
 SIEM_EVENTS = counter(
     "dwd.siem.events",
-    "Events that a sink took, whole or shortened",
+    "Events that a sink accepted, whole or shortened",
     "{event}",
     labels=("sink", "form"),
     needed_by=Audience.AUDITORS,
 )
 _UNAVAILABLE = gauge(
-    "dwd.audit.unavailable", "1 while the trail does not take the acts of this node", needed_by=Audience.ON_CALL
+    "dwd.audit.unavailable", "1 while this node cannot write events to the audit log", needed_by=Audience.ON_CALL
 )
-_WAITING = gauge("dwd.audit.waiting", "Acts that wait on this node for the trail", "{act}", needed_by=Audience.ON_CALL)
+_WAITING = gauge(
+    "dwd.audit.waiting", "Events queued on this node for the audit log", "{act}", needed_by=Audience.ON_CALL
+)
 _BEHIND = gauge(
     "dwd.audit.behind",
-    "Age of the oldest act that waits on this node, once the trail exists",
+    "Age of the oldest audit event queued on this node, once the audit log exists",
     "s",
     needed_by=Audience.ON_CALL,
 )

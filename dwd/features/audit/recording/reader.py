@@ -42,14 +42,16 @@ class Reader:
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
         head = await self._replicas.head()
         if first < head.first:
-            raise NotFound("audit.trimmed", f"the trail begins at record {head.first}", first=head.first)
+            raise NotFound("audit.trimmed", f"the audit log starts at record {head.first}", first=head.first)
         last = min(head.last, first + min(limit, SELECTED_MAX) - 1)
         return await self._run(head, first, last) if first <= last else ()
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
         if limit < 1 or not all(0 <= number <= INTEGER_MAX for number in (cursor, query.since_ms, query.until_ms)):
             raise InvalidArgument(
-                "audit.bad_query", "a query's times, cursor or limit mean nothing", hint="give times from 1970 on"
+                "audit.bad_query",
+                "the query has an invalid time, cursor or limit",
+                hint="specify times in or after 1970",
             )
         head = await self._replicas.furthest()
         while True:
@@ -106,12 +108,12 @@ class Reader:
 
     async def sign(self, message: bytes) -> bytes:
         if message.startswith(ROOT_PREFIX):
-            raise InvariantViolation("only the trail signs roots")
+            raise InvariantViolation("only the audit log signs roots")
         return self._keys.known().private.sign(message)
 
     async def trim(self, root: int) -> None:
         if not 1 <= root <= INTEGER_MAX:
-            raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {root}")
+            raise InvalidArgument("audit.no_such_root", f"the audit log has no signed root {root}")
         while (await self._replicas.propose(TrimTrail(root=root))).more:
             pass
 
@@ -149,7 +151,7 @@ class Reader:
             with suppress(Unavailable):  # this node may not have heard of a rotation yet
                 vouched = await asyncio.to_thread(_vouched, await self._keys.fresh(), roots)
         if len(vouched) < len(roots):
-            raise await self._wrong(f"root {roots[len(vouched)].number} does not bear its signature")
+            raise await self._wrong(f"root {roots[len(vouched)].number} has an invalid signature")
         return vouched
 
 

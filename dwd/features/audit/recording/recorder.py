@@ -147,7 +147,7 @@ class Recorder:
             await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
         batch = self._add(event)
         if batch is None:
-            raise unavailable("the spool of this node is full")
+            raise unavailable("this node's spool is full")
         await self._wait_for(batch, RECORD_SECONDS)
 
     def available(self) -> bool:
@@ -176,7 +176,9 @@ class Recorder:
         try:
             await asyncio.to_thread(change)
         except DwError as error:
-            _log.error("the audit trail may not hear of a crash of this node", code=error.code, error=error.message)
+            _log.error(
+                "a crash of this node may not be recorded in the audit log", code=error.code, error=error.message
+            )
 
     def _add(self, event: AuditEvent | bytes) -> Batch | None:
         batch = self._backlog.add(event if isinstance(event, bytes) else encode_event(event))
@@ -256,7 +258,7 @@ class Recorder:
                 if isinstance(error, InvalidArgument):
                     acts = [self._sound(event) for event in acts]
                 if not reported:
-                    _log.warning("acts wait for the audit trail", code=error.code, error=error.message)
+                    _log.warning("events are waiting for the audit log", code=error.code, error=error.message)
                 reported = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
@@ -268,7 +270,7 @@ class Recorder:
             return await asyncio.to_thread(self._spool.read, batch)
         except (Corrupt, StorageFailed):
             self._count_lost(batch.count or 1, "damaged")
-            return [lost_events(batch.count, batch.since_ms, "a file of the node's spool was damaged")]
+            return [lost_events(batch.count, batch.since_ms, "a spool file on the node was corrupt")]
 
     def _sound(self, event: bytes) -> bytes:
         """Returns the act, or a note of its loss. One malformed act must not hold up all that follow."""
@@ -276,11 +278,11 @@ class Recorder:
             if decode_event(event).at_ms <= INTEGER_MAX:
                 return event
         self._count_lost(1, "damaged")
-        return lost_events(1, self._clock.unix_ms(), "it was malformed")
+        return lost_events(1, self._clock.unix_ms(), "the event was malformed")
 
     def _count_lost(self, count: int, reason: str) -> None:
         if not self._lost:
-            _log.error("acts are lost to the audit trail", reason=reason)
+            _log.error("audit events were lost", reason=reason)
         self._lost += count
         metrics.LOST.add(count, reason=reason)
 
@@ -307,7 +309,7 @@ class Recorder:
                 await self._write(batch)
         except DwError as error:
             if not self._disk_fails:
-                _log.error("acts for the audit trail wait in memory only", code=error.code, error=error.message)
+                _log.error("audit events are queued in memory only", code=error.code, error=error.message)
             self._disk_fails = True
         else:
             self._disk_fails = False

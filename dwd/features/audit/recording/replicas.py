@@ -110,7 +110,7 @@ class Replicas:
                 return answers[node]
         await self._mind(failures, differ=len(answers) > 1)
         if len(answers) > 1:
-            raise broken("its replicas give different answers, and no two agree")
+            raise broken("no two replicas return the same result")
         if not answers:
             raise _failure(failures)
         return next(iter(answers.values()))
@@ -127,7 +127,7 @@ class Replicas:
         if self._clock.monotonic() - self._suspected_at < SUSPECT_SECONDS:
             return
         self._suspected_at = self._clock.monotonic()
-        _log.error("a replica of the audit trail is wrong", why=why)
+        _log.error("an audit log replica is corrupt", why=why)
         # A node that does not answer scans by itself when it starts.
         await fan_out({self._node, *self._holding()}, lambda node: self._suspect(node, why))
 
@@ -155,7 +155,7 @@ class Replicas:
     async def _mind(self, failures: dict[NodeId, DwError], *, differ: bool = False) -> None:
         wrong = [f"on node {hex_id(node)}, {one.message}" for node, one in failures.items() if isinstance(one, Corrupt)]
         if wrong or differ:
-            await self.doubt(wrong[0] if wrong else "replicas gave different answers")
+            await self.doubt(wrong[0] if wrong else "replicas returned different results")
 
     async def _ask(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
         until = min(deadline, self._clock.monotonic() + ASK_SECONDS)
@@ -180,8 +180,8 @@ class Replicas:
 
 
 def broken(why: str) -> Corrupt:
-    hint = "the replicas are being compared; `dwctl status` says whether one can be mended"
-    return Corrupt("audit.chain_broken", f"the audit trail cannot be trusted: {why}", hint=hint)
+    hint = "the replicas are being compared; run `dwctl status` to see whether one can be repaired"
+    return Corrupt("audit.chain_broken", f"the audit log cannot be trusted: {why}", hint=hint)
 
 
 def _failure(failures: dict[NodeId, DwError]) -> DwError:

@@ -66,7 +66,7 @@ class Spool:
         """Raises Corrupt for a file that is damaged or gone."""
         content = self._directory.read(_name(batch))[_HEAD_END:]
         if content != _checked(content[_CRC_BYTES:]):
-            raise Corrupt("audit.spool_damaged", f"{self._directory.path / _name(batch)} is damaged")
+            raise Corrupt("audit.spool_damaged", f"{self._directory.path / _name(batch)} is corrupt")
         return split_events(content[_CRC_BYTES:])
 
     def remove(self, batch: Batch) -> None:

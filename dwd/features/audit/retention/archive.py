@@ -131,7 +131,7 @@ class Archive:
         """Deletes an object whose lock has ended, and with it the records up to `expired`. Raises Conflict."""
         kept = await self.open()
         if kept.value.hold or kept.value.relock_after is not None:
-            raise Conflict("audit.locks_changed", "the locks of the sealed trail have just changed")
+            raise Conflict("audit.locks_changed", "the locks on the audit archive were changed concurrently")
         await self._change(kept, replace(kept.value, expired=max(expired, kept.value.expired)))
         await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 

@@ -131,8 +131,8 @@ class Archiver:
         if tree.root() != root.tree:
             raise Corrupt(
                 "audit.segment_broken",
-                f"the sealed records {root.first} to {root.last} are not those of root {root.number}",
-                hint="nothing is trimmed; run `dwctl audit verify`, and keep an export",
+                f"archived records {root.first} to {root.last} do not match root {root.number}",
+                hint="nothing was trimmed; run `dwctl audit verify`, and keep an export",
             )
 
 
@@ -184,7 +184,7 @@ class Expiry:
         return until_ms <= self._clock.unix_ms()
 
     async def _delete(self, segment: segments.Segment, expired: int) -> None:
-        entry, detail = segment.entry, f"the retention of the records {segment.first} to {segment.last} has ended"
+        entry, detail = segment.entry, f"the retention of records {segment.first} to {segment.last} has expired"
         await self._audit.record(
             AuditEvent(
                 at_ms=self._clock.unix_ms(),
@@ -253,8 +253,8 @@ class Reconciler:
 
     async def _tell(self, bucket: str, first: int, last: int) -> None:
         detail = (
-            f"after a recovery the trail lacks the sealed records {first} to {last}, and gives their numbers again; "
-            "their segments stay, and verify offline"
+            f"after a recovery, the audit log is missing archived records {first} to {last} and reuses their "
+            "numbers; their segments are kept and can be verified offline"
         )
         now_ms = self._clock.unix_ms()
         await self._audit.record(
@@ -267,4 +267,4 @@ class Reconciler:
                 detail=detail,
             )
         )
-        _log.warning("the audit trail has lost sealed records", first=first, last=last, bucket=bucket)
+        _log.warning("the audit log has lost records that were already archived", first=first, last=last, bucket=bucket)

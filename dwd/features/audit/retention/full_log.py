@@ -63,7 +63,9 @@ class FullLog:
             except NotFound:
                 page = await self.sealed(first, last)
             if not page:
-                raise Unavailable("audit.behind", f"no replica that answers has record {first}", hint="try again")
+                raise Unavailable(
+                    "audit.behind", f"no reachable replica has record {first}", hint="retry in a few seconds"
+                )
             yield page
             first = page[-1].sequence + 1
 
@@ -130,6 +132,6 @@ class FullLog:
 def _missing(sequence: int) -> Corrupt:
     return Corrupt(
         "audit.segment_missing",
-        f"no sealed segment holds record {sequence}",
-        hint="`dwctl audit status` names the bucket; restore it from a backup, and verify that copy offline",
+        f"no archived segment contains record {sequence}",
+        hint="restore the bucket shown by `dwctl audit status` from a backup, and verify that copy offline",
     )

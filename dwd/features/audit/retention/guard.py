@@ -24,11 +24,11 @@ def guard_audit_archive(view: ControlView, request: Request) -> None:
     if not any(is_audit_archive(view, name) for name in _reached(request)):
         return
     if request.action == "PutObjectLegalHold":
-        message = "the hold of the sealed audit trail is not changed object by object"
+        message = "the legal hold on the audit archive cannot be changed for individual objects"
         raise PermissionDenied("audit.sealed", message, hint="use `dwctl audit hold`")
     if request.role != role_name(Role.ADMIN):
-        message = "this bucket holds the sealed audit trail, and only admins may read or change it"
-        raise PermissionDenied("audit.sealed", message, hint="auditors use `dwctl audit export`")
+        message = "this bucket stores the audit archive; only admins can read or change it"
+        raise PermissionDenied("audit.sealed", message, hint="as an auditor, use `dwctl audit export`")
 
 
 def _reached(request: Request) -> list[str]:

@@ -42,7 +42,7 @@ async def _root_of(history: FullLog, sequence: int) -> Root:
         await reader.root_now()
         root = await reader.root_of(sequence)
     if root is None:
-        raise NotFound("audit.no_such_record", f"the trail has no record {sequence}", hint="see `dwctl audit query`")
+        raise NotFound("audit.no_such_record", f"audit record {sequence} not found", hint="see `dwctl audit query`")
     return root
 
 

@@ -115,7 +115,7 @@ async def records_of(archive: Archive, segment: Segment, reader: AuditReader) ->
                 break
     raise Corrupt(
         "audit.segment_broken",
-        f"the sealed records {segment.first} to {segment.last} are damaged: {faults[-1]}",
+        f"archived records {segment.first} to {segment.last} are corrupt: {faults[-1]}",
         hint=f"restore {segment.entry.bucket}/{segment.entry.key} from a backup, and verify that copy offline",
     )
 

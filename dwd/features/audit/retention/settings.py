@@ -14,43 +14,54 @@ YEARS_MIN = 6
 
 def _cannot_be_shortened(values: Values) -> str:
     years = values[RETENTION_YEARS]
-    return f"Nobody can delete the audit trail for {years} years, or shorten that." if years > YEARS_MIN else ""
+    return (
+        f"The audit log cannot be deleted for {years} years, and this period cannot be shortened."
+        if years > YEARS_MIN
+        else ""
+    )
 
 
 RETENTION_YEARS: Setting[int] = Setting(
     name="audit.retention_years",
     kind=Whole(least=YEARS_MIN, most=100, unit="years"),
     default=YEARS_MIN,
-    affects="Sealed segments of the audit trail are locked for so long. Raising it extends the locks of all segments. "
-    "It cannot be lowered.",
+    affects=(
+        "How long archived audit log segments are locked. Raising it extends the locks on all segments. It cannot "
+        "be lowered."
+    ),
     danger=_cannot_be_shortened,
 )
 SEAL_AFTER = Setting(
     name="audit.seal_after",
     kind=Duration(least=60, most=7 * DAY_SECONDS),
     default=DAY_SECONDS,
-    affects="Records of the audit trail are copied into its locked bucket when the oldest that waits is so old.",
+    affects="Audit records are archived to the locked bucket when the oldest unarchived record reaches this age.",
 )
 HOT_PERIOD = Setting(
     name="audit.hot_period",
     kind=Duration(least=0, most=3_660 * DAY_SECONDS),
     default=90 * DAY_SECONDS,
-    affects="Records of the audit trail stay in its indexed database at least so long. Queries and exports read older "
-    "ones from sealed segments, which is slower.",
+    affects=(
+        "Minimum time that audit records stay in the indexed database. Queries and exports read older records "
+        "from archived segments, which is slower."
+    ),
 )
 QUOTA: Setting[int | None] = Setting(
     name="audit.quota",
     kind=OrWord(Size(least=MIB, most=64 * TIB), "auto"),
     default=None,
-    affects="The audit trail's database may grow to this size on each voter; auto is half of the data disk. At 80 % "
-    "anonymous and presigned requests to audited buckets are refused, and at 100 % all access to their objects.",
+    affects=(
+        "Maximum size of the audit log database on each voter; `auto` is half of the data disk. At 80 %, "
+        "anonymous and presigned requests to audited buckets are rejected. At 100 %, all access to their objects "
+        "is rejected."
+    ),
 )
 SETTINGS = (HOT_PERIOD, QUOTA, RETENTION_YEARS, SEAL_AFTER)
 ANCHOR_NAME = declare(
     TextField(
         name="audit.anchor",
-        about="The name of an anchor of the audit trail.",
-        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, the first a letter", r"[a-z][a-z0-9-]*")),
+        about="The name of an audit log anchor.",
+        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, starting with a letter", r"[a-z][a-z0-9-]*")),
         refusal=Refusal(code="audit.anchor_name"),
     )
 )

@@ -98,6 +98,6 @@ def check_retention(context: FeatureContext, proposal: Proposal) -> None:
     if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).archive.years()):
         raise SafetyRefused(
             "settings.retention_shortened",
-            f"the audit trail is kept for {years} years, and that cannot be shortened",
-            hint=f"give {years} or more",
+            f"the audit log retention is {years} years and cannot be shortened",
+            hint=f"specify {years} or more",
         )

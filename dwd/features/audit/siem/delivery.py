@@ -63,7 +63,7 @@ async def deliver(
             with await connected(place.hostname or "", place.port or 0, reach) as connection:
                 await send_all(connection, context, place.hostname or "", syslog.frames(sink, records, cluster))
     except PermissionDenied as error:
-        return Receipt(taken=0, failure=f"{error.message}; --allow-network allows it")
+        return Receipt(taken=0, failure=f"{error.message}; pass --allow-network to allow it")
     except DwError as error:
         return Receipt(taken=0, failure=error.message)
     except (OSError, ValueError) as error:
@@ -148,7 +148,7 @@ def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_ve
     """A replaced sink keeps its size. Raises Conflict while some node may not obey a size that is given."""
     if active_version < MESSAGE_SIZE_VERSION:
         if sink.message_bytes_max:
-            raise too_early("a message size", MESSAGE_SIZE_VERSION)
+            raise too_early("setting a message size", MESSAGE_SIZE_VERSION)
         return sink
     if is_given or sink.kind not in OVER_SYSLOG:
         return sink

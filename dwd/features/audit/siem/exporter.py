@@ -148,7 +148,7 @@ class SiemExporter:
 
     def _fail(self, route: _Route, failure: str) -> None:
         if not route.cursor.failure:
-            _log.warning("a sink takes no events", sink=route.kept.name, reason=failure)
+            _log.warning("a sink is not accepting events", sink=route.kept.name, reason=failure)
         since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
         route.cursor = replace(route.cursor, failure=failure, failing_since_ms=since_ms)
         route.waiting_since_ms = route.waiting_since_ms or since_ms
@@ -188,14 +188,14 @@ class Outbox:
         if cursor.next > head.last + 1:
             head = await self._reader.head(fresh=True)
         if cursor.next < head.first and cursor.next < (oldest := await self._sealed.first()):
-            why = f"the records {cursor.next} to {oldest - 1} have expired before the sink took them"
+            why = f"records {cursor.next} to {oldest - 1} expired before they were delivered to the sink"
             cursor = await self._move(sink, cursor, oldest, SKIPPED_ACTION, why)
         records = await self._records(head, cursor.next, limit)
         previous = records[0].previous if records else head.hash
         if cursor.next <= head.last + 1 and cursor.previous in {b"", previous}:
             return cursor, records
         first = await self._first_since(head, cursor.taken_ms - REWIND_MS)
-        why = f"the trail has lost record {cursor.next - 1}, which the sink has; it is sent all from {first} on"
+        why = f"the audit log has lost record {cursor.next - 1}, which the sink received; resending from record {first}"
         cursor = await self._move(sink, cursor, first, REWOUND_ACTION, why)
         return cursor, await self._records(head, first, limit)
 
@@ -220,5 +220,5 @@ class Outbox:
         await self._audit.record(
             AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=action, target=sink, detail=why)
         )
-        _log.warning("the cursor of a sink is moved", sink=sink, reason=why)
+        _log.warning("moved the cursor of a sink", sink=sink, reason=why)
         return replace(cursor, next=to, previous=b"")

@@ -34,8 +34,8 @@ class SinkStore:
     async def find(self, name: str) -> Kept[Sink]:
         """Raises NotFound."""
         if (kept := await self._records.find(name)) is None:
-            hint = "`dwctl security siem list` shows them"
-            raise NotFound("siem.no_such_sink", f"there is no sink {name[:64]!r}", hint=hint)
+            hint = "see `dwctl security siem list`"
+            raise NotFound("siem.no_such_sink", f"sink {name[:64]!r} not found", hint=hint)
         return kept
 
     def secret(self, kept: Kept[Sink]) -> str:
@@ -46,11 +46,11 @@ class SinkStore:
         others = {one.name: one for one in await self.all()}
         old = others.pop(sink.name, None)
         if old is not None and not replacing:
-            message = f"there is a sink {sink.name} already"
-            raise AlreadyExists("siem.sink_exists", message, hint="--replace puts this one in its place")
+            message = f"sink {sink.name} already exists"
+            raise AlreadyExists("siem.sink_exists", message, hint="pass --replace to overwrite it")
         if len(others) >= SINKS_MAX:
-            message = f"a cluster has at most {SINKS_MAX} sinks"
-            raise InvalidArgument("siem.sinks_full", message, hint="`dwctl security siem remove` makes room")
+            message = f"at most {SINKS_MAX} sinks are allowed"
+            raise InvalidArgument("siem.sinks_full", message, hint="remove one with `dwctl security siem remove`")
         if old is not None and keeps_cursor:
             sink = replace(sink, cursor=old.cursor.without_failure())
         await self._records.put(sink.name, sink, expected=None if replacing else ABSENT, secret=secret.encode())

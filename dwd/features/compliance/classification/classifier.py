@@ -77,7 +77,7 @@ class Classifier:
     async def classified(self, bucket: str = "") -> dict[str, Classification]:
         """Returns the classification of that bucket, or of all that have one. Deleted buckets are among them."""
         if bucket == ALL_BUCKETS:
-            raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="name one bucket")
+            raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="specify an existing bucket")
         if bucket:
             return {bucket: (await self._stored(bucket)).value}
         await self._context.meta.refresh_view(deadline=self._soon())
@@ -105,8 +105,8 @@ class Classifier:
 
         def edit(old: Classification) -> Classification:
             if changes.shortens(old, retention) and not shorten:
-                message = f"that would shorten the retention of {retention.data_class}"
-                raise SafetyRefused("classification.shortening", message, hint="say --shorten and --reason")
+                message = f"this would shorten the retention of {retention.data_class}"
+                raise SafetyRefused("classification.shortening", message, hint="pass --shorten and --reason")
             return changes.with_retention(old, retention)
 
         return await self._change(await self._having(retention.data_class, bucket), edit, everywhere=not bucket)
@@ -120,7 +120,7 @@ class Classifier:
         """Raises NotFound classification.no_such_hold."""
         held = [bucket for bucket, one in (await self.classified()).items() if name in {h.name for h in one.holds}]
         if not held and name not in {one.name for one in (await self.for_all_buckets()).holds}:
-            message = f"there is no hold {name[:64]!r}"
+            message = f"legal hold {name[:64]!r} not found"
             raise NotFound("classification.no_such_hold", message, hint="see `dwctl compliance classes`")
         return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
 
@@ -131,7 +131,7 @@ class Classifier:
             raise NotFound(
                 "classification.nothing_classified",
                 f"nothing {f'in bucket {bucket} ' if bucket else ''}has the class {data_class}",
-                hint=f"first say `dwctl compliance classify {bucket or 'BUCKET'} {data_class}`",
+                hint=f"run `dwctl compliance classify {bucket or 'BUCKET'} {data_class}` first",
             )
         return found
 
@@ -180,7 +180,11 @@ class Classifier:
                     raise
             else:
                 return change.after
-        raise Busy("classification.contended", f"others keep changing the classes of {bucket}", hint="try again")
+        raise Busy(
+            "classification.contended",
+            f"too many concurrent changes to the classes of {bucket}",
+            hint="retry the command",
+        )
 
     async def _write(self, change: Change, old: _Stored) -> None:
         name, new = change.bucket, encode_classification(change.after)

@@ -24,9 +24,9 @@ from dwd.net.pki.renewal import Life
 KEY_TOO_OLD = "crypto.key_too_old"
 _WITH_KEYS = frozenset({Interface.S3, Interface.POSTGRES})
 RENEWALS = {
-    KeyKind.KEYRING: "say `dwctl keyring rotate`",
-    KeyKind.ACCESS_KEY: "make a new key with `dwctl key create`, and delete the old one",
-    KeyKind.CERTIFICATE: "shorten the times in [identity] of dwd.toml, and renew it",
+    KeyKind.KEYRING: "run `dwctl keyring rotate`",
+    KeyKind.ACCESS_KEY: "create a new key with `dwctl key create`, and delete the old one",
+    KeyKind.CERTIFICATE: "shorten the lifetimes under [identity] in dwd.toml, and renew the certificate",
 }
 
 
@@ -89,7 +89,7 @@ class KeyAges:
         if (self._clock.unix_ms() - stamp_ms(key.created)) // DAY_MS <= days:
             return
         if Framework.ISO27001 in frameworks_of(self._meta.view.topology(), bucket):
-            message = f"this access key is older than the {days} days that the policy on cryptography allows"
+            message = f"this access key is older than the {days} days that the cryptography policy allows"
             raise PermissionDenied(KEY_TOO_OLD, message, hint=RENEWALS[KeyKind.ACCESS_KEY])
 
 
@@ -103,7 +103,7 @@ def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
         LibraryFacts(
             library=Library.OPENSSL,
             version=ssl.OPENSSL_VERSION,
-            serves="TLS of S3, REST and calls out; SHA-256 and HMAC",
+            serves="TLS for S3, REST and outbound requests; SHA-256 and HMAC",
             in_provider=provider is not None and not provider.passed_by,
         ),
         LibraryFacts(
@@ -119,7 +119,7 @@ def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
         LibraryFacts(
             library=Library.PYTHON,
             version=platform.python_version(),
-            serves="BLAKE2b; MD5 for ETags where OpenSSL has none",
+            serves="BLAKE2b; MD5 for ETags if OpenSSL does not provide it",
         ),
     )
 

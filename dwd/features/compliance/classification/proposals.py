@@ -76,7 +76,7 @@ class Proposals:
     async def require(self, name: str) -> Proposal:
         """Raises NotFound classification.no_such_proposal."""
         if (kept := await self._records.find(name[:64])) is None:
-            message = f"there is no proposal {name[:64]!r}"
+            message = f"proposal {name[:64]!r} not found"
             raise NotFound("classification.no_such_proposal", message, hint="see `dwctl compliance proposal list`")
         return kept.value
 

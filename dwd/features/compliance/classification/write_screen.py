@@ -71,8 +71,8 @@ def require_class(rules: WriteRules, bucket: str, classes: Classes) -> None:
     if rules.needs_class and not classes:
         raise PermissionDenied(
             UNCLASSIFIED,
-            f"bucket {bucket} is under SOC 2, and no label gives this object a data class",
-            hint=f"an operator gives one with `dwctl compliance classify {bucket} CLASS`",
+            f"SOC 2 is enabled for bucket {bucket}, and no label assigns a data class to this object",
+            hint=f"ask an operator to run `dwctl compliance classify {bucket} CLASS`",
         )
 
 
@@ -152,7 +152,7 @@ class WriteScreen:
                 if lowers(frozenset({data_class}), self._classes(bucket, key, headers)):
                     await self._proposals.offer(proposal_for(bucket, key, data_class, detector, self._clock.unix_ms()))
         except DwError as error:
-            _log.info("a proposal of a data class was not kept", bucket=bucket, code=error.code)
+            _log.info("failed to store a data class proposal", bucket=bucket, code=error.code)
 
 
 class _Passing:
@@ -211,6 +211,9 @@ def _refuse(number: str, where: str) -> None:
     if number:
         raise PermissionDenied(
             CARD_NUMBER,
-            f"the card number {number} is in the {where} of an object that is not classified pci",
-            hint=f"store it where the class is pci; if it is no card, add {number} to {ALLOWED_NUMBERS.name}",
+            f"found card number {number} in the {where} of an object that is not classified as pci",
+            hint=(
+                f"store it in a location classified as pci; if it is not a card number, add {number} to "
+                f"{ALLOWED_NUMBERS.name}"
+            ),
         )

@@ -38,10 +38,10 @@ OUTAGE_MS = 900_000
 """All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
 _SWITCHED_OFF = violation(
-    "the framework was switched off by hand in the database",
-    "find out who did; then run `dwctl compliance enable` again",
+    "the framework was disabled by a direct database edit",
+    "find out who made the edit, then run `dwctl compliance enable` again",
 )
-_UNKNOWN = CheckFinding(state=State.NOT_ASSESSED, why="this daemon has no such check")
+_UNKNOWN = CheckFinding(state=State.NOT_ASSESSED, why="this release does not support the check")
 _log = structlog.get_logger("dwd.compliance")
 
 
@@ -128,13 +128,15 @@ async def _attempt(step: Awaitable[T]) -> T | CheckFinding:
         return violation(error.message, error.hint)
     except DwError as error:
         # The messages of other packages may hold figures that move, and each new text is an entry of the history.
-        why = error.message if error.code.startswith("compliance.") else f"it could not be tried ({error.code})"
+        why = error.message if error.code.startswith("compliance.") else f"the check could not run ({error.code})"
         return CheckFinding(state=State.NOT_ASSESSED, why=why, hint=error.hint)
     except TimeoutError:
-        return CheckFinding(state=State.NOT_ASSESSED, why="trying it took too long")
+        return CheckFinding(state=State.NOT_ASSESSED, why="the check timed out")
     except Exception:  # noqa: BLE001 - one broken check must not keep the others from being assessed
-        _log.exception("a check of compliance failed")
-        return CheckFinding(state=State.NOT_ASSESSED, why="trying it met a bug", hint="the daemon's log says more")
+        _log.exception("unexpected error in a compliance check")
+        return CheckFinding(
+            state=State.NOT_ASSESSED, why="the check failed with an internal error", hint="see the daemon's log"
+        )
 
 
 def _found(check: CheckId, scope: Scope, finding: CheckFinding) -> CheckStatus:
@@ -163,7 +165,7 @@ def _events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -
             text = f"{what} is violated: {one.why}"
             yield RecordEvent(kind="compliance.violated", text=text, about=about, severity=Severity.WARNING)
         elif was and one.state is not State.VIOLATED:
-            yield RecordEvent(kind="compliance.mended", text=f"{what} is violated no more", about=about)
+            yield RecordEvent(kind="compliance.mended", text=f"{what} is no longer violated", about=about)
 
 
 def _event(action: str, one: CheckStatus, now_ms: int) -> AuditEvent:

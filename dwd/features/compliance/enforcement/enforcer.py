@@ -135,21 +135,21 @@ def _is_of_data(request: Request) -> bool:
 
 def _require_safe_way(request: Request, guard: Guard) -> None:
     if not request.who:
-        hint = "sign the request with a key of your own"
-        raise refusal(CheckId.ANONYMOUS, None, "requests without credentials are refused", hint=hint)
+        hint = "sign the request with your own key"
+        raise refusal(CheckId.ANONYMOUS, None, "requests without credentials are not allowed", hint=hint)
     if request.tls_version not in TLS_VERSIONS and not request.proxied and request.door is not Interface.RUNBOOK:
         if request.door is Interface.POSTGRES:
             hint = "set sslmode=verify-full; the node needs [tls] postgres_certificate"
-            raise refusal(CheckId.TLS, guard[CheckId.TLS], "a connection without TLS is refused", hint=hint)
-        hint = "use https://; a node serves it once [tls] in its settings names a certificate"
-        raise refusal(CheckId.TLS, guard[CheckId.TLS], "plain HTTP is refused", hint=hint)
+            raise refusal(CheckId.TLS, guard[CheckId.TLS], "connections without TLS are not allowed", hint=hint)
+        hint = "use https://; the node needs a certificate configured under [tls]"
+        raise refusal(CheckId.TLS, guard[CheckId.TLS], "plain HTTP is not allowed", hint=hint)
     if request.presigned and CheckId.EGRESS in guard:
-        what = "presigned links and forms are refused, because anybody may hold one"
-        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="sign the request with a key of your own")
+        what = "presigned links and forms are not allowed, because anyone can use them"
+        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="sign the request with your own key")
     looks = request.door is Interface.RUNBOOK and request.effect in _LOOKS and request.action != _PRESENCE
     if looks and request.bucket and CheckId.EGRESS in guard:
-        what = "a runbook neither lists nor reads these objects, because every operator sees its record"
-        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="make that call yourself")
+        what = "runbooks cannot list or read these objects, because all operators can see the run's record"
+        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="send the request directly")
 
 
 def _require_digest(request: Request, guard: Guard) -> None:
@@ -158,5 +158,5 @@ def _require_digest(request: Request, guard: Guard) -> None:
     payload = request.headers.get("x-amz-content-sha256", "UNSIGNED") if request.door is Interface.S3 else "UNSIGNED"
     verified = _S3_DIGESTS if request.door is Interface.S3 else _REST_DIGESTS
     if "UNSIGNED" in payload and not any(request.headers.get(name, "").strip() for name in verified):
-        hint = "send Content-MD5 or x-amz-checksum-*, or sign the payload; to the REST API, send Content-Digest"
-        raise refusal(CheckId.VALIDATION, guard[CheckId.VALIDATION], "an upload needs a checksum", hint=hint)
+        hint = "send Content-MD5 or x-amz-checksum-*, or sign the payload; with the REST API, send Content-Digest"
+        raise refusal(CheckId.VALIDATION, guard[CheckId.VALIDATION], "uploads require a checksum", hint=hint)

@@ -68,11 +68,11 @@ def require_compliant(_context: object, proposal: Proposal) -> None:
     if any(map(is_switch, proposal.edits)):
         raise InvalidArgument(
             "settings.switch",
-            "a framework of compliance is not switched as a setting",
+            "compliance frameworks cannot be enabled or disabled through settings",
             hint="use `dwctl compliance enable` or `dwctl compliance disable`",
         )
     for scope in Switches(proposal.after.by_key).scopes:
         for floor in unmet(scope, proposal.after):
             if floor.holds(proposal.before):
-                hint = "leave it so; `dwctl compliance status` shows where the framework is enabled"
+                hint = "keep the current value; `dwctl compliance status` shows where the framework is enabled"
                 raise refusal(floor.check, scope.framework, floor.demand, hint=hint)

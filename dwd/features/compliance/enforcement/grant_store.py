@@ -63,7 +63,7 @@ class GrantStore:
         """Raises PermissionDenied for a shared key."""
         if holder := self.person(request.who, request.credential):
             return holder
-        what = f"{request.credential} is assigned to no person, so it counts as shared"
+        what = f"{request.credential} is not assigned to a person, so it counts as shared"
         hint = f"give each person a key, and run `dwctl compliance key assign {request.credential} PERSON`"
         raise refusal(CheckId.UNIQUE_USER, framework, what, hint=hint)
 
@@ -79,13 +79,13 @@ class GrantStore:
         PERSON.check(person)
         _require_ordinary(purpose)
         if not await self._exists(credential):
-            hint = "`dwctl user list` and `dwctl token list` show them"
-            raise NotFound("key.not_found", f"there is no access key or token {credential[:64]!r}", hint=hint)
+            hint = "see `dwctl user list` and `dwctl token list`"
+            raise NotFound("key.not_found", f"access key or token {credential[:64]!r} not found", hint=hint)
 
         def assigned(old: Holder | None) -> Holder:
             if old is not None and old.person != person:
-                message = f"{credential} belongs to {old.person}, and a key that two people know is shared"
-                raise Conflict("compliance.key_taken", message, hint=f"make a new key for {person}")
+                message = f"{credential} is assigned to {old.person} and cannot be reassigned"
+                raise Conflict("compliance.key_taken", message, hint=f"create a new key for {person}")
             return Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
 
         return await self.holders.update(credential, assigned)
@@ -99,8 +99,8 @@ class GrantStore:
         if old := next((one for one in held if (one.role, one.purpose, one.prefix) == same), None):
             made = replace(made, id=old.id)
         elif len(held) >= GRANTS_PER_PERSON_MAX:
-            message = f"a person has at most {GRANTS_PER_PERSON_MAX} grants in a bucket"
-            raise Busy("compliance.grants", message, hint="revoke some, or use a shorter prefix")
+            message = f"a person can have at most {GRANTS_PER_PERSON_MAX} grants per bucket"
+            raise Busy("compliance.grants", message, hint="revoke some grants, or use a shorter prefix")
         await self.grants.put(made.name, made)
         return made
 
@@ -114,14 +114,17 @@ class GrantStore:
         """Gives emergency access. Raises PermissionDenied without a reason or for too long; and as `grant` does."""
         refused = partial(refusal, CheckId.BREAK_GLASS, Framework.HIPAA)
         if not 0 < seconds <= EMERGENCY_SECONDS_MAX:
-            raise refused("emergency access lasts 4 hours at most", hint="ask for less, and again if need be")
+            raise refused(
+                "emergency access is limited to 4 hours",
+                hint="request a shorter duration, and request access again if needed",
+            )
         if len(spec.reason.strip()) < REASON_CHARACTERS_MIN:
-            what = f"emergency access needs a reason of at least {REASON_CHARACTERS_MIN} characters"
-            raise refused(what, hint="say in a sentence what the reviewer must know")
+            what = f"emergency access requires a reason of at least {REASON_CHARACTERS_MIN} characters"
+            raise refused(what, hint="explain the emergency to the reviewer in one sentence")
         if spec.role is GrantRole.CUSTODIAN:
-            raise refused("emergency access deletes nothing", hint="ask for the role reader or editor")
+            raise refused("emergency access does not allow deletion", hint="request the role reader or editor")
         made = await self._made(replace(spec, purpose=Purpose.EMERGENCY), seconds)
-        text = f"{made.person} got emergency access to {made.bucket} for {format_duration(seconds)}: {made.reason}"
+        text = f"{made.person} opened emergency access to {made.bucket} for {format_duration(seconds)}: {made.reason}"
         about = (subjects.bucket(made.bucket),)
         event = RecordEvent(
             kind="compliance.break_glass", text=text, about=about, severity=Severity.WARNING, by=made.by
@@ -140,13 +143,13 @@ class GrantStore:
         note = kept_remark(note, "compliance.bad_text", "a note")
         found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
         if by in {found.person, found.by}:
-            what, hint = "nobody reviews their own emergency access", "ask another admin or an auditor"
+            what, hint = "you cannot review your own emergency access", "ask another admin or an auditor"
             raise refusal(CheckId.BREAK_GLASS, Framework.HIPAA, what, hint=hint)
 
         def reviewed(kept: Grant | None) -> Grant:
             grant = kept or found
             if grant.review is not None:
-                message = f"{grant.review.by} has reviewed {grant.id} already"
+                message = f"{grant.review.by} has already reviewed {grant.id}"
                 raise Conflict("compliance.reviewed", message, hint="see `dwctl compliance break-glass list`")
             return replace(_ended(grant, now), review=Review(justified=justified, note=note, by=by, at_ms=now))
 
@@ -177,8 +180,8 @@ class GrantStore:
         spec = replace(spec, reason=kept_remark(spec.reason, "compliance.bad_text"))
         row = (await self._meta.read(GetBucket(name=spec.bucket), deadline=self._deadline())).bucket
         if row is None:
-            message = f"there is no bucket {spec.bucket[:64]!r}"
-            raise NotFound("objects.no_such_bucket", message, hint="`dwctl bucket list` shows them")
+            message = f"bucket {spec.bucket[:64]!r} not found"
+            raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
         now = self._clock.unix_ms()
         until = now + seconds * 1_000 if seconds else 0
         return replace(
@@ -197,8 +200,8 @@ class GrantStore:
 async def _find(records: VerifiedRecords[Grant], wanted: str, noun: str) -> Grant:
     for found in [one async for _, one in records.each() if one.id == wanted]:
         return found
-    hint = f"`dwctl compliance {noun} list` shows the ids"
-    raise NotFound("compliance.no_such_grant", f"there is no {noun} {wanted[:32]!r}", hint=hint)
+    hint = f"see `dwctl compliance {noun} list`"
+    raise NotFound("compliance.no_such_grant", f"{noun} {wanted[:32]!r} not found", hint=hint)
 
 
 def _ended(emergency: Grant, now_ms: int) -> Grant:
@@ -208,4 +211,6 @@ def _ended(emergency: Grant, now_ms: int) -> Grant:
 def _require_ordinary(purpose: Purpose | None) -> None:
     if purpose is Purpose.EMERGENCY:
         hint = "use `dwctl compliance break-glass open`"
-        raise InvalidArgument("compliance.bad_purpose", "an emergency is no standing purpose", hint=hint)
+        raise InvalidArgument(
+            "compliance.bad_purpose", "the purpose `emergency` cannot be used for regular access", hint=hint
+        )

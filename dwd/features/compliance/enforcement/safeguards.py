@@ -60,8 +60,13 @@ class Safeguards:
         """Objects go only to a bucket that is under every framework which keeps them in."""
         for scope in switches.asking(CheckId.EGRESS):
             if scope.bucket in {"", source} and scope.framework not in switches.frameworks(target):
-                hint = f"enable it there first: `dwctl compliance enable {scope.framework} --bucket {target[:64]}`"
-                raise refusal(CheckId.EGRESS, scope.framework, f"{source} is guarded, and the target is not", hint=hint)
+                hint = (
+                    f"enable the framework on the target first: `dwctl compliance enable {scope.framework} "
+                    f"--bucket {target[:64]}`"
+                )
+                raise refusal(
+                    CheckId.EGRESS, scope.framework, f"the framework protects {source}, but not the target", hint=hint
+                )
 
     def policies_of(self, bucket: str) -> Iterator[tuple[str, str]]:
         """Yields name and repository of each policy that backs the whole bucket up; without one, the cluster."""
@@ -83,7 +88,7 @@ class Safeguards:
             for access in job_accesses(job.kind, {one.name: one.value for one in job.arguments}):
                 self._require_grant(starter, *access, switches_of(self._view))
         except PermissionDenied as error:
-            return f"{job.asked_by} started it, and needs a grant for it to go on: {error.message}"
+            return f"a grant for {job.asked_by}, who started the job: {error.message}"
         return ""
 
     def _job(self, request: Request, switches: Switches) -> None:
@@ -99,8 +104,8 @@ class Safeguards:
             target = arguments.get("to_bucket") or source
         elif message.kind == "bucket.mirror" and arguments.get("outward", "no") != "no":
             if framework := switches.guard(arguments.get("here", "")).get(CheckId.EGRESS):
-                what = "a mirror would take objects to a server that this cluster cannot guard"
-                raise refusal(CheckId.EGRESS, framework, what, hint="back the bucket up instead: backups are encrypted")
+                what = "a mirror would copy objects to a server that this cluster cannot protect"
+                raise refusal(CheckId.EGRESS, framework, what, hint="back up the bucket instead; backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
             target = arguments.get("here", "")
         if source:
@@ -119,35 +124,35 @@ class Safeguards:
         """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""
         framework = switches.guard(request.bucket).get(CheckId.EGRESS)
         if framework and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
-            what, hint = "public access stays blocked", "name each user in the bucket's policy instead"
+            what, hint = "public access must stay blocked", "list each user in the bucket policy instead"
             raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
     def _tell_nobody(self, request: Request, switches: Switches) -> None:
         """The same operation removes such a document, so it is allowed while there is one."""
         framework, documents = switches.guard(request.bucket).get(CheckId.EGRESS), self._view.documents(request.bucket)
         if framework and not any(documents.get(kind) for kind, action in OUTLETS.items() if action == request.action):
-            what = "logs and notifications would take the names of objects elsewhere"
-            raise refusal(CheckId.EGRESS, framework, what, hint="read the audit trail instead: `dwctl audit query`")
+            what = "access logs and notifications would expose object names"
+            raise refusal(CheckId.EGRESS, framework, what, hint="use `dwctl audit query` instead")
 
     def _keep_backups(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         for scope in switches.asking(CheckId.BACKUPS):
             if _is_last(request, message.name, [name for name, _ in self.policies_of(scope.bucket)]):
-                what = f"{message.name} is the last policy that backs {place_of(scope)} up"
-                raise refusal(CheckId.BACKUPS, scope.framework, what, hint="set another policy first")
+                what = f"{message.name} is the last backup policy that covers {place_of(scope)}"
+                raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
     def _keep_drills(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         framework = switches.anywhere.get(CheckId.DRILLS)
         if framework and not message.cron and _is_last(request, message.scenario, self.drills()):
-            what = f"{message.scenario} is the last drill that has a schedule"
+            what = f"{message.scenario} is the last scheduled drill"
             raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
 
 
 def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
     """Raises PermissionDenied for a guarded bucket that does not encrypt."""
     if row is not None and row.at_rest.encryption is Encryption.OFF and CheckId.ENCRYPTION in guard:
-        what = f"{row.name} does not encrypt, so nothing is written to it"
+        what = f"writes to {row.name} are not allowed because its encryption is off"
         raise refusal(CheckId.ENCRYPTION, guard[CheckId.ENCRYPTION], what, hint=how_to_encrypt(row.name))
 
 
@@ -164,18 +169,26 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
     """Going back to the cluster's default is refused too, for that may be not to encrypt."""
     framework = switches.guard(request.bucket).get(CheckId.ENCRYPTION)
     if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:
-        raise refusal(CheckId.ENCRYPTION, framework, "encryption stays on", hint="leave it on, or name another key")
+        raise refusal(
+            CheckId.ENCRYPTION,
+            framework,
+            "encryption must stay on",
+            hint="keep encryption on; you can specify another key",
+        )
 
 
 def _merge_nowhere_else(request: Request, switches: Switches) -> None:
     message: Any = request.message
     framework = switches.guard(request.bucket).get(CheckId.EGRESS)
     if framework and (message.hook or getattr(message, "keep", "") == "merged"):
-        what, hint = "a webhook would get the objects that it merges", "keep one side, or both"
+        what, hint = "a webhook would receive the objects that it merges", "keep one version, or both"
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
 
 def _share_nothing(request: Request, switches: Switches) -> None:
     if framework := switches.guard(request.bucket).get(CheckId.EGRESS):
-        what, hint = "links are refused, because anybody may hold one", "give the person a key and a grant of their own"
+        what, hint = (
+            "share links are not allowed, because anyone can use them",
+            "give the person their own key and grant",
+        )
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)

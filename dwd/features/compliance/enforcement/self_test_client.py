@@ -78,11 +78,11 @@ class Answer:
     def require(self, expected: CheckId | str, what: str) -> str:
         """Returns the proof that `what` was refused. Raises NotRefused, or Unavailable after an unrelated failure."""
         if self.code == (REFUSAL + expected if isinstance(expected, CheckId) else expected):
-            return f"{what} was refused ({self.code})"
+            return f"{what} was rejected ({self.code})"
         if self.admitted:
-            raise NotRefused("compliance.not_refused", f"{what} was not refused", hint="report this as a bug of dwd")
-        hint = "mend that, then run `dwctl compliance test`"
-        raise Unavailable("compliance.came_between", f"the canary met {self.code} first", hint=hint)
+            raise NotRefused("compliance.not_refused", f"{what} was not rejected", hint="report this as a dwd bug")
+        hint = "fix that error, then run `dwctl compliance test`"
+        raise Unavailable("compliance.came_between", f"the self-test failed early with {self.code}", hint=hint)
 
 
 def self_test_key() -> str:
@@ -131,8 +131,10 @@ class SelfTestClient:
         """Sends a request over the network. Raises Unavailable if the listener is unreachable or fails."""
         endpoint, address, now = self.endpoint, await self.endpoint.address(), self._clock.unix_ms() // 1_000
         if not (plain or endpoint.pin):
-            hint = "name a certificate under [tls] in the settings of every node"
-            raise Unavailable("compliance.no_tls", "S3 has no TLS, so every request is refused before this", hint=hint)
+            hint = "configure a certificate under [tls] on every node"
+            raise Unavailable(
+                "compliance.no_tls", "S3 has no TLS, so all requests are rejected before this check", hint=hint
+            )
         place = ServerAddress(endpoint=f"{'http' if plain else 'https'}://{address}", region=endpoint.region)
         signer, mark = Signer(bucket), secrets.token_hex(16)
         signed = signer.sign(request, place, keys or Keys(access_key="", secret_key=""), unix_seconds=now)
@@ -158,9 +160,9 @@ class SelfTestClient:
             except (aiohttp.ClientError, OSError) as error:
                 if plain and endpoint.pin and not seen and _is_hung_up(error):
                     return Answer(code=REFUSAL + CheckId.TLS, admitted=False)  # the listener speaks TLS only
-                raise Unavailable("compliance.no_door", "the canary cannot reach S3 on its own node") from error
+                raise Unavailable("compliance.no_door", "the self-test cannot reach S3 on its own node") from error
         if status >= 500 or status == 307:
-            raise Unavailable("compliance.door_failed", f"S3 answered the canary with status {status}")
+            raise Unavailable("compliance.door_failed", f"S3 returned {status} to the self-test")
         if not seen:
             return Answer(code="", admitted=True)
         return Answer(code=seen[0].code if status >= 400 else "", admitted=bool(admitted), request_id=seen[0].id)

@@ -25,7 +25,9 @@ KIND = "compliance.session"
 WRITES_PER_LIMIT = 15
 ASK_SECONDS = 2.0
 SIGN_IN_HEADER = "x-dwd-sign-in"
-_AGAIN = f"sign in again: `dwctl compliance sign-in`, or over HTTP one request with the header `{SIGN_IN_HEADER}: yes`"
+_AGAIN = (
+    f"sign in again: run `dwctl compliance sign-in`, or send one HTTP request with the header `{SIGN_IN_HEADER}: yes`"
+)
 
 
 @frozen
@@ -84,7 +86,7 @@ class Sessions:
         if self._is_in_force(subject):
             self._begin(subject)
         elif self._used_here(subject) or self._saved(subject):
-            what = f"the session of {subject} ended after {format_period(self.limit_ms // 1_000)} without use"
+            what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
             raise refusal(CheckId.LOGOFF, framework, what, hint=_AGAIN)
         else:
             await self.sign_in(subject)

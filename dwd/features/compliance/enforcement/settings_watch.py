@@ -32,8 +32,8 @@ from dwd.net.keys.keyring import Keyring
 from dwd.runtime.worker import Progress
 
 KIND = "compliance.baseline"
-BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
-REPAIRED = "a scan found the settings damaged or changed by hand in the database"
+BROKEN = "the settings baseline or history was deleted or edited directly"
+REPAIRED = "a scan found that the settings were corrupt or edited directly in the database"
 _ONE = "settings"
 
 
@@ -108,7 +108,7 @@ class SettingsWatch:
         rows, history = view.stored_settings()
         floors = unmet(scope, Texts({row.name: row.value for row in rows}))
         if edits := tuple(SettingEdit(key=one.setting.name, value=one.setting.kind.store(one.bound)) for one in floors):
-            reason = f"{scope.framework.label} demands it"
+            reason = f"required by {scope.framework.label}"
             change = ChangeSettings(edits=edits, by=self.name, reason=reason, expected=history.version)
             await self._meta.control(change, deadline=self._clock.monotonic() + CALL_SECONDS)
 
@@ -138,7 +138,7 @@ class SettingsWatch:
             {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
         )
         if keys:
-            return f"{first_few(keys, 3)} was changed by hand in the database"
+            return f"{first_few(keys, 3)} was edited directly in the database"
         return REPAIRED if self._repairs.is_recent() else ""
 
     def _is_setting(self, row: SettingRow) -> bool:

@@ -68,7 +68,7 @@ class Holders:
             persons = [one.name] if one.kind == "operator" else [owners[key] for key in credentials if key in owners]
             rights = [*one.rights, *granted[one.holder]]
             for person in dict.fromkeys(persons):
-                rights += [*([] if one.kind == "operator" else [f"held by {person}"]), *granted[f"person/{person}"]]
+                rights += [*([] if one.kind == "operator" else [f"assigned to {person}"]), *granted[f"person/{person}"]]
             found.append(replace(one, rights=_bounded([*rights, *(f"key {key}" for key in keys)])))
         return found
 
@@ -98,7 +98,7 @@ class Holders:
             granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {first_few(buckets)}")
         async for _, grant in self._access.grants.each():
             if not grant.is_over(self._clock.unix_ms()):
-                right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} by a grant"
+                right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} via grant"
                 granted[f"person/{grant.person}"].append(right)
         return granted
 
@@ -129,7 +129,7 @@ class Holders:
 
 
 def _of_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
-    rights = (f"role {row.role.name.lower()}", *(f"confined to {bucket}" for bucket in scope))
+    rights = (f"role {row.role.name.lower()}", *(f"restricted to {bucket}" for bucket in scope))
     return Entry(holder=f"operator/{row.name}", created=row.created, admin=row.role is Role.ADMIN, rights=rights)
 
 
@@ -149,7 +149,7 @@ def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
     """Yields holders with what the bucket allows them. Conditions and denials may narrow that."""
     yield f"user/{rules.owner}", f"owns {bucket}"
     for grant in rules.acl:
-        right = f"{bucket}: {grant.permission.value} by its list"
+        right = f"{bucket}: {grant.permission.value} via ACL"
         if not isinstance(grant.grantee, Group) and grant.grantee != rules.owner:
             yield f"user/{grant.grantee}", right
         elif grant.grantee in PUBLIC:
@@ -158,7 +158,7 @@ def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
         if statement.allows:
             named, actions = statement.principals, first_few(sorted(one.label for one in statement.actions), 3)
             holders = [EVERYONE] if named.everyone or named.others else [f"user/{name}" for name in named.users]
-            yield from ((holder, f"{bucket}: {actions} by its policy") for holder in holders)
+            yield from ((holder, f"{bucket}: {actions} via bucket policy") for holder in holders)
 
 
 def _bounded(rights: Sequence[str]) -> tuple[str, ...]:

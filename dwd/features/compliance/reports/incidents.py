@@ -59,9 +59,13 @@ class Incidents:
         title = rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
         now_ms = self._clock.unix_ms()
         if not title.strip():
-            raise InvalidArgument("incident.title", "an incident needs a title", hint="give one, or --alert")
+            raise InvalidArgument(
+                "incident.title", "an incident requires a title", hint="specify a title, or pass --alert"
+            )
         if not 0 <= began_ms <= now_ms:
-            raise InvalidArgument("incident.began", "an incident begins in the past", hint="correct --began")
+            raise InvalidArgument(
+                "incident.began", "the incident's start time must be in the past", hint="correct --began"
+            )
 
         async def attempt() -> Incident:
             count = await self._count.find("all")
@@ -129,8 +133,8 @@ class Incidents:
         silent = [kept.value.id for kept in self._open.known(view) if kept.value.updated_unix_ms < oldest_ms]
         if not silent:
             return None
-        hint = f"say how it stands: `dwctl incident update {silent[0]} --note TEXT`"
-        return violation(f"nobody attends to the open incident {first_few(silent)}", hint)
+        hint = f"add an update with `dwctl incident update {silent[0]} --note TEXT`"
+        return violation(f"no recent update on open incident {first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
         """The canary is never stored, because no incident can be removed."""
@@ -140,7 +144,7 @@ class Incidents:
         try:
             rules.changed(canary, Timeline(), Change(status=CLOSED), by="", now_ms=0)
         except InvalidArgument:
-            return "closing a canary incident without a cause was refused"
+            return "closing a test incident without a cause was rejected"
         raise NotRefused("incident.not_refused", "an incident could be closed without a cause")
 
     async def _find(self, name: str) -> tuple[Incident, Kept[Timeline]]:
@@ -149,19 +153,17 @@ class Incidents:
         timeline = await self._timelines.find(key)
         found = timeline and (await self._open.find(key) or await self._closed.find(key))
         if not timeline or not found:
-            raise NotFound(
-                "incident.not_found", f"there is no incident {name[:32]!r}", hint="see `dwctl incident list`"
-            )
+            raise NotFound("incident.not_found", f"incident {name[:32]!r} not found", hint="see `dwctl incident list`")
         return found.value, timeline
 
     async def _require_room(self, number: int, title: str) -> None:
         others = [kept.value async for kept in self._open.each()]
         if same := next((one for one in others if one.title == title), None):
-            hint = f"add to it with `dwctl incident update {same.id}`, or give another title"
-            raise AlreadyExists("incident.exists", f"the open incident {same.id} has this title", hint=hint)
+            hint = f"update it with `dwctl incident update {same.id}`, or use another title"
+            raise AlreadyExists("incident.exists", f"open incident {same.id} already has this title", hint=hint)
         if len(others) >= OPEN_MAX or number > INCIDENTS_MAX:
-            message = f"a cluster keeps {INCIDENTS_MAX:,} incidents, of which {OPEN_MAX} may be open"
-            raise Conflict("incident.too_many", message, hint="close those that are over")
+            message = f"a cluster can have at most {INCIDENTS_MAX:,} incidents, and at most {OPEN_MAX} open ones"
+            raise Conflict("incident.too_many", message, hint="close the incidents that are resolved")
 
     async def _keep(
         self, incident: Incident, timeline: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()

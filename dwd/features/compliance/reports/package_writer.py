@@ -52,8 +52,8 @@ async def packed(
     with writer.archive:
         async for member in members:
             if len(writer.listed) >= MEMBERS_MAX:
-                message = f"a package holds at most {MEMBERS_MAX:,} files"
-                raise InvalidArgument("evidence.too_many", message, hint="ask for a shorter period")
+                message = f"a package can contain at most {MEMBERS_MAX:,} files"
+                raise InvalidArgument("evidence.too_many", message, hint="specify a shorter period")
             async with aclosing(writer.add(member)) as pieces:
                 async for piece in pieces:
                     yield piece

@@ -94,20 +94,20 @@ class Reviews:
         head = await self._heads.find(_key(name))
         if head is None:
             hint = "see `dwctl compliance review history`"
-            raise NotFound("review.not_found", f"there is no access review {name[:32]!r}", hint=hint)
+            raise NotFound("review.not_found", f"access review {name[:32]!r} not found", hint=hint)
         return head.value.review, _entries(await self._pages_of(head))
 
     async def open(self, due_seconds: int, *, by: str) -> Review:
         """Lists who has which access now. Raises InvalidArgument, AlreadyExists, Conflict."""
         if not 0 <= due_seconds <= DUE_SECONDS_MAX:
-            raise InvalidArgument("review.due", "a review is due within 90 days", hint="give a shorter --due")
+            raise InvalidArgument("review.due", "a review must be due within 90 days", hint="pass a shorter --due")
         last = next(reversed(await self.history()), None)
         if last and last.stage is Stage.OPEN:
-            hint = "finish it, or `dwctl compliance review cancel`"
-            raise AlreadyExists("review.open", f"the access review {last.id} is still open", hint=hint)
+            hint = "complete it, or run `dwctl compliance review cancel`"
+            raise AlreadyExists("review.open", f"access review {last.id} is still open", hint=hint)
         entries, now_ms = await self.holders.with_rights(), self._clock.unix_ms()
         if len(entries) > HOLDERS_MAX:
-            message = f"a review takes at most {HOLDERS_MAX:,} holders of access"
+            message = f"a review can cover at most {HOLDERS_MAX:,} access holders"
             raise Conflict("review.too_many", message, hint="disable the users and tokens that are not needed")
         due_ms = now_ms + (due_seconds or DUE_SECONDS_DEFAULT) * 1000
         name, draft = f"r{int(last.id[1:]) + 1 if last else 1}", f"{self._meta.random_id():016x}"
@@ -136,15 +136,15 @@ class Reviews:
         """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         if not holders:
-            raise InvalidArgument("review.nobody", "no holder is named", hint="name some, like user/alice")
+            raise InvalidArgument("review.nobody", "no holder specified", hint="specify a holder, such as user/alice")
         head = await self._open_head()
         pages = await self._pages_of(head)
         chosen = _chosen(_entries(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
         staying = [one for one in await self.holders.accounts() if one.holder not in holders]
         for entry in chosen:
             if why := reason_to_spare(entry, staying):
-                hint = "attest it, or see to that first"
-                raise SafetyRefused("review.spared", f"the access of {entry.holder} cannot expire: {why}", hint=hint)
+                hint = "attest the access, or resolve this first"
+                raise SafetyRefused("review.spared", f"cannot expire the access of {entry.holder}: {why}", hint=hint)
         pages = await self._decide(pages, {one.holder: (Decision.EXPIRING, note) for one in chosen}, by=by)
         return await self._settle(head, pages, holders)
 
@@ -184,7 +184,7 @@ class Reviews:
         entries, review = _entries(await self._pages_of(head)), head.value.review
         if not any(one.decision in UNSETTLED for one in entries):
             expired = sum(one.decision is Decision.EXPIRED for one in entries)
-            remark = f": of {counted(len(entries), 'holder')}, {expired} expired"
+            remark = f": {expired} of {counted(len(entries), 'holder')} expired"
             review = await self._end(head, Stage.FINISHED, remark=remark)
         return review, [one for one in entries if one.holder in shown]
 
@@ -205,7 +205,7 @@ class Reviews:
         )
         self._audit.note(event)
         await self._tell(
-            review, "expired", f"ended the access of {entry.holder}", by=entry.by, severity=Severity.WARNING
+            review, "expired", f"revoked the access of {entry.holder}", by=entry.by, severity=Severity.WARNING
         )
         return replace(entry, decision=Decision.EXPIRED)
 
@@ -237,7 +237,9 @@ class Reviews:
         async for head in self._heads.each():
             if head.value.review.stage is Stage.OPEN:
                 return head
-        raise NotFound("review.none_open", "no access review is open", hint="`dwctl compliance review open` begins one")
+        raise NotFound(
+            "review.none_open", "no access review is open", hint="start one with `dwctl compliance review open`"
+        )
 
     async def _pages_of(self, head: Kept[_Head]) -> _Pages:
         return {kept.name: kept.value async for kept in self._pages.each(f"{head.name}/{head.value.draft}/")}
@@ -250,12 +252,12 @@ def _entries(pages: _Pages) -> list[Entry]:
 def _chosen(entries: Sequence[Entry], holders: Collection[str], *repeated: Decision) -> list[Entry]:
     """Returns the undecided among the holders, or all undecided. `repeated` are decisions that may be made again."""
     if unknown := set(holders) - {one.holder for one in entries}:
-        hint = "name them as `dwctl compliance review list` does, like user/alice"
-        raise NotFound("review.no_holder", f"the review has no {first_few(sorted(unknown))[:200]}", hint=hint)
+        hint = "use the names shown by `dwctl compliance review list`, such as user/alice"
+        raise NotFound("review.no_holder", f"the review does not include {first_few(sorted(unknown))[:200]}", hint=hint)
     for one in entries:
         if one.holder in holders and one.decision not in {*UNDECIDED, *repeated}:
-            hint = "change the access itself with `dwctl user`, `dwctl operator` or `dwctl token`"
-            raise Conflict("review.decided", f"{one.holder} is {one.decision} already", hint=hint)
+            hint = "change the access directly with `dwctl user`, `dwctl operator` or `dwctl token`"
+            raise Conflict("review.decided", f"{one.holder} is already {one.decision}", hint=hint)
     return [one for one in entries if one.decision in UNDECIDED and (not holders or one.holder in holders)]
 
 
@@ -298,8 +300,8 @@ class ReviewWatch:
             with suppress(NotFound):
                 await self._meta.control(DeleteUser(name=name), deadline=self._deadline())
         if user is None or user.standing is Standing.ENABLED:
-            raise NotRefused("review.not_refused", "a user whom nobody had attested kept its access")
-        return "a canary user whom nobody had attested was disabled"
+            raise NotRefused("review.not_refused", "an unattested user kept its access")
+        return "an unattested test user was disabled"
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

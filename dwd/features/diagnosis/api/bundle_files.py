@@ -41,7 +41,9 @@ async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Pi
         stub = stub_of(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
         return await call(stub.GetPiece, pb.GetPieceRequest(name=name), seconds=PIECE_SECONDS, mutation=False)
     if name not in _MAKERS:
-        raise NotFound("diagnosis.no_piece", f"there is no piece {name[:64]!r}", hint=f"one of {', '.join(_MAKERS)}")
+        raise NotFound(
+            "diagnosis.no_piece", f"unknown support bundle file {name[:64]!r}", hint=f"use one of: {', '.join(_MAKERS)}"
+        )
     content = await _MAKERS[name](context)
     # Half a line could hold half a secret, which no pattern would know.
     kept = content if len(content) <= PIECE_BYTES_MAX else content[: content.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1]

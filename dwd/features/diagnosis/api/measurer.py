@@ -45,13 +45,13 @@ class Measurer:
     async def measure(self, node: NodeId, part: str) -> pb.MeasurePartReply:
         """Raises InvalidArgument, Busy, and what calling another node raises."""
         if part not in set(Part):
-            raise InvalidArgument("diagnosis.no_part", f"{part[:64]!r} is not measured", hint=", ".join(Part))
+            raise InvalidArgument("diagnosis.no_part", f"unknown benchmark {part[:64]!r}", hint=", ".join(Part))
         if node != self._context.node:
             stub, seconds = stub_of(self._context, node), PART_SECONDS + TARGET_SECONDS + PEER_SECONDS
             await ping(self._context, node)  # a node that hangs is given up in seconds
             return await call(stub.MeasurePart, pb.MeasurePartRequest(part=part), seconds=seconds, mutation=False)
         if self._measuring:
-            raise Busy("diagnosis.measuring", "somebody else is measuring this node", hint="try again in a minute")
+            raise Busy("diagnosis.measuring", "another benchmark is running on this node", hint="retry in a minute")
         self._measuring = True
         try:
             return await self._run(self._trials(Part(part)))
@@ -63,7 +63,7 @@ class Measurer:
         end = clock.monotonic() + PART_SECONDS
         for target, trial in trials.items():
             if clock.monotonic() > end:
-                reply.failures.append(f"{target}: no time was left for it")
+                reply.failures.append(f"{target}: skipped because the time limit was reached")
                 continue
             try:
                 reply.figures.extend(map(_message, await trial()))

@@ -163,8 +163,8 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
     added = await DOCTOR_CHECKS.in_use(context)
     checks = all_checks(added)
     if unknown := skip - {check.name for check in checks}:
-        hint = "`dwctl doctor --all` names the checks"
-        raise InvalidArgument("doctor.no_check", f"there is no check {min(unknown)[:64]!r}", hint=hint)
+        hint = "run `dwctl doctor --all` to list the checks"
+        raise InvalidArgument("doctor.no_check", f"unknown check {min(unknown)[:64]!r}", hint=hint)
     topology = context.meta.view.topology()
     facts = Facts(now_ms=context.clock.unix_ms(), asked=context.get(Installation).name)
     asked = [_ask(name, source(context)) for name, source in _SOURCES.items()]
@@ -189,7 +189,7 @@ async def _ask(source: str, answer: Awaitable[sources.Addition]) -> sources.Addi
         async with asyncio.timeout(SOURCE_SECONDS):
             return await answer
     except TimeoutError:
-        why = f"no answer within {SOURCE_SECONDS:.0f} s"
+        why = f"no response within {SOURCE_SECONDS:.0f} s"
     except DwError as error:
         why = error.message
     return lambda facts: replace(facts, missing={**facts.missing, source: f"{source}: {why}"})

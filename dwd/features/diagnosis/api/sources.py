@@ -138,7 +138,7 @@ async def _why_closed(host: str, port: int) -> str:
         async with asyncio.timeout(PEER_SECONDS):
             _, writer = await asyncio.open_connection(host, port)
     except TimeoutError:
-        return f"no answer within {PEER_SECONDS:.0f} s"
+        return f"no response within {PEER_SECONDS:.0f} s"
     except OSError as error:
         return os.strerror(error.errno) if error.errno and error.errno > 0 else str(error)
     writer.close()
@@ -236,4 +236,4 @@ async def goals(context: FeatureContext) -> Addition:
 
 def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[str, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
-    return {**facts.missing, source: f"{first_few(silent)} told nothing"} if silent else facts.missing
+    return {**facts.missing, source: f"no response from {first_few(silent)}"} if silent else facts.missing

@@ -45,9 +45,9 @@ class Figure:
     worst: float | None = None
 
 
-_BUSY_DISK = "Look for other users of the disk (iostat -x 1) and for its errors (smartctl -a)."
-_BUSY_CORES = "The daemon gets too little processor time: look for other processes and for a quota."
-_WAY = "Look at the link (ping, iperf3). If that is fine, the nodes are short of processor time."
+_BUSY_DISK = "Check for other disk activity (iostat -x 1) and for disk errors (smartctl -a)."
+_BUSY_CORES = "The daemon is not getting enough CPU time. Check for competing processes and a CPU quota."
+_WAY = "Test the network link (ping, iperf3). If it is fine, the nodes are not getting enough CPU time."
 
 SYNC = Measure(name="sync 4 KiB", unit=SECONDS, bound=0.010, advice=f"Every write waits for a sync. {_BUSY_DISK}")
 WRITE = Measure(name="write", unit=RATE, bound=80 * MIB, advice=_BUSY_DISK)
@@ -61,11 +61,11 @@ COMMIT = Measure(
     name="commit",
     unit=SECONDS,
     bound=0.025,
-    advice="A commit takes a sync on most voters and up to two round trips: see which of those is slow.",
+    advice="A commit needs a sync on a majority of voters and up to two round trips. Check which of these is slow.",
 )
 QUORUM_READ = Measure(
     name="quorum read",
     unit=SECONDS,
     bound=0.015,
-    advice="A read takes up to two round trips and no disk: see the network, and the loop lag in `dwctl top`.",
+    advice="A read needs up to two round trips and no disk I/O. Check the network, and the loop lag in `dwctl top`.",
 )

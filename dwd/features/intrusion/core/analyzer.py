@@ -23,10 +23,10 @@ STEPS_IN_A_PIECE = 16
 PRIVILEGE_SECONDS = HOUR_SECONDS
 """Deletes are watched for so long after a change of privileges."""
 _COUNTED = {
-    Detector.RATE: "{:,} requests came",
+    Detector.RATE: "{:,} requests were received",
     Detector.MASS_DELETE: "{:,} objects were deleted",
     Detector.RANSOMWARE: "about {:,} objects were read and overwritten with random bytes",
-    Detector.LISTING_SWEEP: "{:,} buckets of others were listed or tried",
+    Detector.LISTING_SWEEP: "{:,} buckets of other owners were listed or probed",
 }
 
 
@@ -105,15 +105,15 @@ class Misuse:
     def _change_of_privileges(self, round_: Round, use: Use) -> str:
         """Returns what has lately given the caller new powers, or nothing."""
         if self._regranted.total(use.bucket, round_.now_ms):
-            return "the access to the bucket was changed"
+            return "the bucket's permissions were changed"
         credential = round_.directory.credential(use.credential) if use.credential else None
         if credential is None or round_.now_ms - credential.created_ms > PRIVILEGE_SECONDS * 1000:
             return ""
         if 0 < round_.familiar(use.who).since_ms < credential.created_ms:
-            return "the account got this key"
+            return "this key was added to the account"
         young = round_.now_ms - credential.admin_since_ms <= PRIVILEGE_SECONDS * 1000
         if young and any(one.admin_since_ms < credential.admin_since_ms for one in round_.directory.admins()):
-            return "this administrator was made"
+            return "this administrator was created"
         return ""
 
 

@@ -53,7 +53,7 @@ class SignInDetectors:
         if round_.watches(Detector.BRUTE_FORCE, caller) and not locked:
             limit = round_.policy.limits[Detector.BRUTE_FORCE]
             if familiar and not round_.policy.lock_familiar:
-                spared = "the account is familiar with this network"
+                spared = "this is a known network for the account"
                 self._count(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
             else:
                 blocked = not familiar and any(round_.lockouts.find("", at, round_.now_ms) for at in (address, network))
@@ -70,7 +70,7 @@ class SignInDetectors:
         if total >= limit:
             self._wrong.forget(subject.name)
             text = f"{total:,} sign-ins failed {within(Detector.BRUTE_FORCE)}"
-            text = text if limit > 1 else "a sign-in failed at a blocked address"
+            text = text if limit > 1 else "a sign-in from a blocked address failed"
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
     def _tried(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:

@@ -76,7 +76,7 @@ class Round:
                 if held is not None and held.answer in {answer, Action.LOCK}:
                     return
                 lockout = self._impose(subject, answer, detector)
-                spared = "" if lockout else "there are too many lockouts to add one"
+                spared = "" if lockout else "the lockout limit has been reached"
             if lockout is None:
                 answer, text = Action.ALERT, f"{text}; {spared}" if spared else text
         self.findings.append(

@@ -16,39 +16,44 @@ MONITOR = Setting(
     name="security.monitor",
     kind=SWITCH,
     default=True,
-    affects="Requests are watched for attacks. While this is off nothing is counted, and no lockout holds.",
+    affects="Enables attack detection. While it is off, nothing is counted and lockouts are not enforced.",
 )
 LOCKOUT_TIME = Setting(
     name="security.lockout_time",
     kind=Duration(least=1, most=LOCKOUT_SECONDS_MAX),
     default=30 * 60,
-    affects="A new lockout or slowdown lasts this long. One that repeats within a day lasts twice as long as the last.",
+    affects="Duration of a new lockout or slowdown. A repeat within a day lasts twice as long as the previous one.",
 )
 LOCK_FAMILIAR = Setting(
     name="security.lock_familiar",
     kind=SWITCH,
     default=False,
-    affects="Failed sign-ins also lock a key out at the networks from which its account has worked. A stranger who "
-    "shares the owner's address, as behind a NAT or a load balancer, can then lock the owner out.",
+    affects=(
+        "Lets failed sign-ins also lock out a key on the account's known networks. An attacker who shares the "
+        "owner's address, for example behind a NAT or load balancer, can then lock the owner out."
+    ),
 )
 LEARNING_TIME = Setting(
     name="security.learning_time",
     kind=Duration(least=0, most=30 * DAY_SECONDS),
     default=DAY_SECONDS,
-    affects="For this long after an account's first request, no network counts as new to it.",
+    affects="Learning period after an account's first request, during which no network counts as new.",
 )
 SLOW_RATE = Setting(
     name="security.slow_rate",
-    kind=Whole(least=1, most=10_000, unit="requests a second"),
+    kind=Whole(least=1, most=10_000, unit="requests per second"),
     default=5,
-    affects="Each node serves a key that is slowed down at this rate, and asks it to try again with the rest.",
+    affects=(
+        "Request rate that each node allows for a throttled key. Requests above this rate are rejected with a "
+        "retryable error."
+    ),
 )
 LIMITS = {
     detector: Setting(
         name="security.lockout_failures" if detector is Detector.BRUTE_FORCE else f"security.{detector}.limit",
         kind=Whole(least=2, most=row.limit_max),
         default=row.limit,
-        affects=f"So many {row.counts} within {format_duration(row.seconds)} are a finding.",
+        affects=f"Number of {row.counts} within {format_duration(row.seconds)} that triggers a finding.",
     )
     for detector, row in TABLE.items()
     if row.limit
@@ -58,9 +63,9 @@ ANSWERS = {
         name=f"security.{detector}.answer",
         kind=OneOf({answer.value: answer for answer in row.answers}),
         default=row.default,
-        affects=f"This is done about {row.counts}."
+        affects=f"Action for findings about {row.counts}."
         + (
-            f" With auto it is {row.strong} where the network is new to the account, and otherwise alert."
+            f" `auto` means `{row.strong}` if the network is new to the account, and `alert` otherwise."
             if Action.AUTO in row.answers
             else ""
         ),

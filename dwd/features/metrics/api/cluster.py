@@ -152,12 +152,12 @@ def query_of(message: pb.MetricQuery, usual: Read = Read.VALUE) -> Query:
     """Raises InvalidArgument."""
     return Query(
         metric=message.metric,
-        read=_word(message.read, usual, "way to read a metric"),
+        read=_word(message.read, usual, "read function"),
         where=tuple(Matcher(one.label, one.value, _word(one.match, Match.EQUAL, "match")) for one in message.where),
         window_seconds=message.window_seconds,
         quantile=message.quantile if message.HasField("quantile") else 0.99,
         by=tuple(message.by),
-        combine=_word(message.combine, Combine.SUM, "way to combine series"),
+        combine=_word(message.combine, Combine.SUM, "series aggregation"),
     )
 
 
@@ -168,7 +168,7 @@ def span_of(request: pb.QueryMetricsRequest) -> Span:
 
 def require_few(queries: int) -> None:
     if queries > QUERIES_MAX:
-        raise InvalidArgument("metrics.query", f"{queries} queries are too many", hint=f"send {QUERIES_MAX} at most")
+        raise InvalidArgument("metrics.query", f"too many queries: {queries}", hint=f"send at most {QUERIES_MAX}")
 
 
 def require_modest(request: pb.QueryMetricsRequest) -> None:
@@ -176,8 +176,8 @@ def require_modest(request: pb.QueryMetricsRequest) -> None:
     require_few(len(request.queries))
     patterns = {one.value for query in request.queries for one in query.where if one.match.endswith("~")}
     if len(patterns) > PATTERNS_MAX:
-        message = f"{len(patterns)} patterns are too many"
-        raise InvalidArgument("metrics.query", message, hint=f"send {PATTERNS_MAX} different ones at most")
+        message = f"too many patterns: {len(patterns)}"
+        raise InvalidArgument("metrics.query", message, hint=f"send at most {PATTERNS_MAX} distinct patterns")
 
 
 def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:
@@ -196,7 +196,7 @@ def partials_of(reply: pb.TellMetricsReply, queries: int, points: int) -> list[P
     partials = [Partial() for _ in range(queries)]
     for one in reply.columns:
         if one.query >= queries or len(one.values) != 8 * points:
-            raise Corrupt("metrics.answer", "a node answered something else than it was asked")
+            raise Corrupt("metrics.answer", "a node's response does not match the query")
         partials[one.query].setdefault(tuple(sorted(one.labels.items())), {})[one.part] = column_of(one.values)
     return partials
 
@@ -206,4 +206,4 @@ def _word(text: str, default: Word, what: str) -> Word:
         return type(default)(text) if text else default
     except ValueError:
         known = ", ".join(type(default))
-        raise InvalidArgument("metrics.query", f"{text[:64]!r} is no {what}", hint=f"choose one of {known}") from None
+        raise InvalidArgument("metrics.query", f"unknown {what} {text[:64]!r}", hint=f"use one of: {known}") from None

@@ -48,7 +48,7 @@ def list_metrics(request: pb.ListMetricsRequest) -> pb.ListMetricsReply:
 
 async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.QueryMetricsRequest) -> pb.QueryMetricsReply:
     if not request.queries:
-        raise InvalidArgument("metrics.query", "no query was given", hint="name a metric in `queries`")
+        raise InvalidArgument("metrics.query", "no query specified", hint="specify a metric in `queries`")
     require_modest(request)
     queries, span = tuple(map(_checked, request.queries)), span_of(request)
     seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS

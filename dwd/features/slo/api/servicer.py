@@ -63,7 +63,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
                 reader.maintenance(period),
             )
             if blocker := self._admission.blocker(standings):
-                notes.append(f"Rebalancing and risky jobs wait for {blocker}.")
+                notes.append(f"Rebalancing and risky jobs are waiting for {blocker}.")
         if remark := below_target(standings):
             notes.append(remark)
         gaps = [gap] if (gap := unmeasured(standings)) else []
@@ -105,18 +105,21 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         meta = self._context.meta
         down = [row.name for row in meta.view.topology().nodes if row.liveness is Liveness.DOWN]
         if meta.version(CONTROL_GROUP) < VERSION:
-            yield "Counts reach control once every node runs a daemon that knows SLOs."
+            yield "SLO counts are collected once every node runs a release that supports SLOs."
         if not self._context.host.leader_node(CONTROL_GROUP):
-            yield "Control has no leader here, so the newest counts are missing. The nodes keep them until it has one."
+            yield (
+                "The latest counts are missing because this node sees no control group leader. The nodes buffer "
+                "them until a leader is elected."
+            )
         if down:
-            yield f"The last counts of nodes that are down arrive when they return: {first_few(down)}."
+            yield f"The latest counts of these nodes are missing until they are back up: {first_few(down)}."
 
 
 def _named(name: str, objectives: Iterable[Objective]) -> Objective:
     for objective in objectives:
         if objective.name == name:
             return objective
-    raise NotFound("slo.not_found", f"there is no objective {name[:64]!r}", hint="`dwctl slo list` names them")
+    raise NotFound("slo.not_found", f"objective {name[:64]!r} not found", hint="see `dwctl slo list`")
 
 
 def objective_message(objective: Objective) -> pb.Objective:

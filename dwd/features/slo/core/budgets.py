@@ -95,15 +95,15 @@ def below_target(standings: Iterable[BudgetStatus]) -> str:
         for one in standings
         if one.attained is not None and one.attained < one.objective.target and (one.budget_left or 0) > 0
     ]
-    why = "A budget is for the whole period, and only a part of that has been counted."
-    return f"Below the target so far, but within the budget: {first_few(names)}. {why}" if names else ""
+    why = "The budget covers the whole period, and only part of the period has been measured."
+    return f"Below target so far, but within budget: {first_few(names)}. {why}" if names else ""
 
 
 def unmeasured(standings: Iterable[BudgetStatus]) -> str:
     """Says how much time the figures lack. It is empty where that is no more than a restart takes."""
     seconds = max((one.unmeasured_seconds for one in standings), default=0)
-    why = "All nodes were off, or their counts were lost. An outage in that time is in no figure."
-    return f"No node reported on {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
+    why = "All nodes were down, or their counts were lost. The figures do not include any outage during that time."
+    return f"No data for {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
 
 
 def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:

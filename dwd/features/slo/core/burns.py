@@ -47,5 +47,8 @@ def breach(burns: Iterable[Burn]) -> str:
             continue
         share = since.bad / since.total
         if share > max(FAST.rate * objective.allowed, WORSE * before.bad / max(1, before.total)):
-            return f"the objective {objective.name} is burning: {since.bad:,} of {since.total:,} requests missed it"
+            return (
+                f"objective {objective.name} is burning its error budget: {since.bad:,} of {since.total:,} "
+                "requests missed it"
+            )
     return ""

@@ -30,13 +30,15 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
     import yaml  # noqa: PLC0415 - a node to which nothing is applied never loads it
 
     if len(source.encode()) > SOURCE_BYTES_MAX:
-        raise _flaw(1, f"a file of objectives has at most {SOURCE_BYTES_MAX} bytes")
+        raise _flaw(1, f"an objectives file must be at most {SOURCE_BYTES_MAX} bytes")
     try:
         documents = [_Part(node, "the document") for node in yaml.compose_all(source, yaml.SafeLoader)]
     except yaml.MarkedYAMLError as error:
-        raise _flaw(error.problem_mark.line + 1 if error.problem_mark else 1, f"not YAML: {error.problem}") from None
+        raise _flaw(
+            error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
+        ) from None
     except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
-        raise _flaw(1, "not YAML: it is nested too deeply, or holds characters that are not text") from None
+        raise _flaw(1, "invalid YAML: nested too deeply, or contains non-text characters") from None
     found: dict[str, Objective] = {}
     for document in documents:
         if document.node.value == "":
@@ -47,7 +49,7 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
             if objective.name in found:
                 document.refuse(f"repeats the name {objective.name}")
             if len(found) == APPLIED_MAX:
-                document.refuse(f"is one too many: {APPLIED_MAX} objectives can be applied")
+                document.refuse(f"exceeds the limit of {APPLIED_MAX} objectives")
             found[objective.name] = objective
     return tuple(found.values())
 
@@ -65,41 +67,41 @@ class _Part:
     def fields(self, known: Collection[str] = ()) -> dict[str, _Part]:
         """With `known`, other keys are refused: a misspelt one would otherwise change the objective in silence."""
         if self.node.id != "mapping":
-            self.refuse("has to be a mapping")
+            self.refuse("must be a mapping")
         found: dict[str, _Part] = {}
         for name, value in self.node.value:
             key = _Part(name, "a key").text()
             if key in found:
-                _Part(name, self.key).refuse(f"has {key[:40]!r} twice")
+                _Part(name, self.key).refuse(f"has a duplicate key {key[:40]!r}")
             if known and key not in known:
-                _Part(name, self.key).refuse(f"does not take {key[:40]!r}, but {', '.join(known)}")
+                _Part(name, self.key).refuse(f"has an unknown key {key[:40]!r}; valid keys are {', '.join(known)}")
             found[key] = _Part(value, key)
         return found
 
     def need(self, key: str) -> _Part:
-        return self.fields().get(key) or self.refuse(f"lacks {key}")
+        return self.fields().get(key) or self.refuse(f"is missing {key}")
 
     def only(self) -> _Part:
         if self.node.id != "sequence" or len(self.node.value) != 1:
-            self.refuse("has to be a list of exactly one element")
+            self.refuse("must be a list with exactly one element")
         return _Part(self.node.value[0], self.key)
 
     def text(self) -> str:
-        return str(self.node.value) if self.node.id == "scalar" else self.refuse("has to be a plain value")
+        return str(self.node.value) if self.node.id == "scalar" else self.refuse("must be a scalar")
 
     def one_of(self, words: Iterable[str]) -> str:
         allowed = list(words)
-        return self.text() if self.text() in allowed else self.refuse(f"has to be {' or '.join(allowed)}")
+        return self.text() if self.text() in allowed else self.refuse(f"must be {' or '.join(allowed)}")
 
     def like(self, pattern: re.Pattern[str], what: str) -> str:
-        return self.text() if pattern.fullmatch(self.text()) else self.refuse(f"has to be {what}")
+        return self.text() if pattern.fullmatch(self.text()) else self.refuse(f"must be {what}")
 
     def number(self, least: float, most: float) -> float:
         try:
             number = float(self.text())
         except ValueError:
             number = math.nan
-        return number if least <= number <= most else self.refuse(f"has to be a number from {least:.8g} to {most:.8g}")
+        return number if least <= number <= most else self.refuse(f"must be a number from {least:.8g} to {most:.8g}")
 
 
 def _objective(document: _Part) -> Objective:
@@ -115,7 +117,7 @@ def _objective(document: _Part) -> Objective:
     indicator = Indicator(measured.need("indicator").one_of(Indicator))
     timed = indicator in {Indicator.LATENCY, Indicator.REPLICATION_LAG}
     if indicator.unit is not Unit.DRILLS and bounded != timed:
-        metric.refuse(f"of {indicator} has to be a {'thresholdMetric' if timed else 'ratioMetric'}")
+        metric.refuse(f"of {indicator} must be a {'thresholdMetric' if timed else 'ratioMetric'}")
     keys = [
         "indicator",
         *["bucket"] * (indicator.unit is not Unit.DRILLS),
@@ -124,10 +126,10 @@ def _objective(document: _Part) -> Objective:
     bucket = measured.fields(keys).get("bucket")
     target, bound = _aim(spec.need("objectives").only(), bounded=bounded)
     return Objective(
-        name=document.need("metadata").need("name").like(_NAME, "up to 63 small letters, digits and dashes"),
+        name=document.need("metadata").need("name").like(_NAME, "up to 63 lowercase letters, digits and dashes"),
         indicator=indicator,
         target=target,
-        bucket=bucket.like(_BUCKET, "the name of a bucket") if bucket else "",
+        bucket=bucket.like(_BUCKET, "a valid bucket name") if bucket else "",
         request_class=RequestClass(measured.need("class").one_of(RequestClass)) if "class" in keys else None,
         bound_seconds=bound,
     )
@@ -149,7 +151,7 @@ def _aim(aim: _Part, *, bounded: bool) -> tuple[float, float]:
     """Returns the target, and the bound in seconds."""
     given = aim.fields(["displayName", "target", "targetPercent", *["op", "value"] * bounded])
     if ("target" in given) == ("targetPercent" in given):
-        aim.refuse("needs either target or targetPercent")
+        aim.refuse("must have exactly one of target and targetPercent")
     if "target" in given:
         target = given["target"].number(TARGET_MIN, TARGET_MAX)
     else:
@@ -161,4 +163,6 @@ def _aim(aim: _Part, *, bounded: bool) -> tuple[float, float]:
 
 
 def _flaw(line: int, message: str) -> InvalidArgument:
-    return InvalidArgument("slo.invalid", f"line {line}: {message}", hint="deploy/slo.yaml shows the form", line=line)
+    return InvalidArgument(
+        "slo.invalid", f"line {line}: {message}", hint="see deploy/slo.yaml for an example", line=line
+    )

@@ -65,7 +65,9 @@ def month_named(text: str, now: int, zone: str) -> str:
     if text in {"this", "last"}:
         return shifted(month_at(now, zone), 0 if text == "this" else -1)
     if _MONTH.fullmatch(text) is None:
-        raise InvalidArgument("slo.month", f"{text[:20]!r} is no month", hint="write it like 2026-11, this or last")
+        raise InvalidArgument(
+            "slo.month", f"{text[:20]!r} is not a valid month", hint="specify a month such as 2026-11, `this` or `last`"
+        )
     return text
 
 

@@ -43,7 +43,7 @@ class Report:
     @property
     def title(self) -> str:
         running = ", so far" if self.running else ""
-        return f"Service levels of {self.period.name}{running}" + (", amended" if self.edition > 1 else "")
+        return f"Service levels for {self.period.name}{running}" + (", amended" if self.edition > 1 else "")
 
 
 def verdict_of(standing: BudgetStatus) -> str:

@@ -30,12 +30,14 @@ HOLD_RISKY_WORK = Setting(
     name="slo.hold_risky_work",
     kind=SWITCH,
     default=False,
-    affects="While an error budget is under 10 %, rebalancing waits, and so do new jobs that change a bucket's profile "
-    "or merge shards. Repair never waits.",
+    affects=(
+        "Pauses rebalancing, and new jobs that change a bucket's profile or merge shards, while an error budget "
+        "is below 10 %. Repair is never paused."
+    ),
 )
 TIME_ZONE = Setting(
     name="slo.time_zone",
     kind=TimeZone(),
     default="UTC",
-    affects="The days and months of SLO reports begin at midnight in this time zone. Stored reports keep their own.",
+    affects="Time zone for the day and month boundaries of SLO reports. Stored reports keep their original time zone.",
 )

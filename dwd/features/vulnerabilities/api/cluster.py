@@ -63,7 +63,7 @@ class ClusterScans:
 
         silent = await self._ask_others(ask)
         mine = [replace(one, places=(self.own.node,)) for one in await self.own.components()]
-        gaps = tuple(f"{name} did not tell what it runs: {silent[name]}" for name in sorted(silent, key=natural))
+        gaps = tuple(f"{name} did not report its components: {silent[name]}" for name in sorted(silent, key=natural))
         return Inventory(components=await asyncio.to_thread(_joined, mine, alike), gaps=gaps)
 
     async def last_scans(self) -> tuple[NodeScan, ...]:
@@ -95,9 +95,9 @@ class ClusterScans:
                 seconds = max(0.001, deadline - self._clock.monotonic())
                 await ask(AdvisoriesStub(self._channels.to(node)), others[node], seconds)
             except VersionRefused:
-                silent[others[node]] = "its release cannot tell"
+                silent[others[node]] = "its release does not support this"
             except DwError:
-                silent[others[node]] = "it does not answer"
+                silent[others[node]] = "the node is unreachable"
 
         await for_each_concurrent(others, one, at_once=min(NODES_AT_ONCE, len(others)))
         return silent

@@ -46,8 +46,8 @@ def public_key(text: str) -> Ed25519PublicKey:
     try:
         return Ed25519PublicKey.from_public_bytes(bytes.fromhex(text))
     except ValueError:
-        hint = "give the 64 hexadecimal digits that `dwctl security advisories keygen` printed"
-        raise InvalidArgument("advisories.bad_key", "the public key of the database is not one", hint=hint) from None
+        hint = "specify the 64 hexadecimal digits that `dwctl security advisories keygen` printed"
+        raise InvalidArgument("advisories.bad_key", "the public key for the database is invalid", hint=hint) from None
 
 
 def encode(
@@ -79,20 +79,20 @@ def consult(
         if subject in subjects:
             kept.append(advisory)
             if (size := size + len(line)) > KEPT_BYTES_MAX:
-                raise Corrupt("advisories.corrupt", "it holds more about these components than a scan reads")
+                raise Corrupt("advisories.corrupt", "its entries for these components exceed the size limit")
     if digest.hexdigest() != head.sha256:
-        raise Corrupt("advisories.corrupt", "it is damaged or cut off")
+        raise Corrupt("advisories.corrupt", "it is corrupt or truncated")
     days = (now_unix_ms - head.as_of_unix_ms) / DAY_MS
     age = counted(max(0, int(days)), "day")
     doubts = []
     if days >= days_max + 1:
-        doubts.append(f"the database is stale: it is {age} old, and {days_max} are allowed")
+        doubts.append(f"the database is stale: it is {age} old, and the limit is {counted(days_max, 'day')}")
     if is_future := days < -1:
-        doubts.append("the database is dated in the future, so a clock is wrong")
+        doubts.append("the database timestamp is in the future; a clock is wrong")
     if lacking := sorted({one.name for one in components if one.cpe and one.cpe not in head.products}):
-        doubts.append(f"the database was built without NVD, so it knows nothing of {first_few(lacking, 10)}")
+        doubts.append(f"the database was built without NVD, so it does not cover {first_few(lacking, 10)}")
     if head.by_cpe_only and any(one.cpe in head.products for one in components):
-        doubts.append("the database lacks the CVEs that have no CPE: build it again with this release")
+        doubts.append("the database lacks CVEs that have no CPE; rebuild it with this release")
     return AdvisorySet(
         advisories=tuple(from_json(Advisory, one) for one in kept),
         sources=(f"a database of {head.count:,} advisories as of {format_time(head.as_of_unix_ms)}, {age} old",),
@@ -104,7 +104,7 @@ def consult(
 def _head(lines: Iterator[bytes], key: Ed25519PublicKey) -> Head:
     magic, head, signature = (next(lines, b"") for _ in range(3))
     if magic != MAGIC:
-        raise Corrupt("advisories.corrupt", "it is no signed database of advisories that this release reads")
+        raise Corrupt("advisories.corrupt", "it is not a signed advisory database that this release supports")
     with suppress(InvalidSignature, ValueError):
         signed = bytes.fromhex(signature.decode())
         key.verify(signed, magic + head)

@@ -29,4 +29,4 @@ def read(shape: type[F], document: object, what: str) -> F:
     except ValidationError as error:
         first = error.errors()[0]
         why = f"{'.'.join(map(str, first['loc']))}: {first['msg']}".removeprefix(": ")
-        raise Corrupt("advisories.malformed", f"{what} cannot be read ({sanitized(why)})") from None
+        raise Corrupt("advisories.malformed", f"cannot parse {what} ({sanitized(why)})") from None

@@ -48,7 +48,7 @@ def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
     try:
         found = read(_File, parse_toml(text), name).ignore
     except ValueError as error:
-        raise _refused(f"{name} is not TOML: {error}") from None
+        raise _refused(f"{name} is not valid TOML: {error}") from None
     except Corrupt as error:
         raise _refused(error.message) from None
     for one in found:
@@ -58,5 +58,5 @@ def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
 
 
 def _refused(message: str) -> InvalidArgument:
-    hint = "each [[ignore]] needs an id, a reason and a last day within a year, like until = 2027-03-31"
+    hint = "give each [[ignore]] an id, a reason and an expiry date within a year, such as until = 2027-03-31"
     return InvalidArgument("advisories.bad_ignore", message, hint=hint)

@@ -9,7 +9,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.features.vulnerabilities.core.values import Component
 from dwd.features.vulnerabilities.core.versions import normal
 
-_HINT = "give a file in which every package has one exact version, as `pip freeze` writes it"
+_HINT = "use a file that pins every package to an exact version, such as the output of `pip freeze`"
 _INCLUDING = ("-r", "-e", "--requirement", "--editable")
 
 
@@ -21,10 +21,12 @@ def pins(text: str, name: str) -> list[Component]:
         if not line or (line.startswith("-") and not line.startswith(_INCLUDING)):
             continue
         if (pin := _pin(line)) is None:
-            raise InvalidArgument("advisories.not_pinned", f"line {number} of {name} pins no version", hint=_HINT)
+            raise InvalidArgument(
+                "advisories.not_pinned", f"line {number} of {name} does not pin a version", hint=_HINT
+            )
         found.append(Component(name=pin[0], version=pin[1], places=(f"{name}:{number}",)))
     if not found:
-        raise InvalidArgument("advisories.not_pinned", f"{name} names no package", hint=_HINT)
+        raise InvalidArgument("advisories.not_pinned", f"{name} lists no packages", hint=_HINT)
     return found
 
 

@@ -52,7 +52,7 @@ def evaluate(
     doubts = (*knowledge.doubts, *(f"the version of {one} cannot be compared" for one in unordered))
     newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
     if 0 < knowledge.database_unix_ms < newest:
-        doubts += (f"the database is older than one that an earlier scan read, which was as of {format_time(newest)}",)
+        doubts += (f"the database is older than the one used by an earlier scan ({format_time(newest)})",)
     found, earlier, today = (
         list(_findings(components, knowledge)),
         before.findings if before else (),
@@ -142,4 +142,4 @@ def _about_ignores(
             if is_complete:
                 yield f"{one.id} is ignored, but was not found"
         elif one.until < today:
-            yield f"{one.id} was ignored until {one.until}, and counts again"
+            yield f"the ignore entry for {one.id} expired after {one.until}, so the finding counts again"

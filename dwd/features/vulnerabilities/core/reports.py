@@ -34,11 +34,11 @@ def summary(scan: Scan) -> str:
     found = (
         f"{counted(len(scan.findings), 'finding')} ({severity_counts(scan.findings)})"
         if scan.findings
-        else "no finding"
+        else "no findings"
     )
     components = counted(len(scan.components), "component")
     if scan.doubts:
-        return f"{found} so far, but not all of {components} could be checked"
+        return f"{found} so far, but some of the {components} could not be checked"
     return f"{found} in {components}"
 
 
@@ -61,15 +61,18 @@ def html(scan: Scan) -> bytes:
     head = ("Advisory", "Severity", "Component", "Fixed in", "State", "Summary")
     components = [(one.name, one.version, one.licence, first_few(one.places)) for one in scan.components]
     sections = (
-        Section("Why this may not be all", (100,), (), [(one,) for one in scan.doubts]),
+        Section("Why the scan is incomplete", (100,), (), [(one,) for one in scan.doubts]),
         Section("Findings", (23, 10, 15, 9, 13, 30), head, findings),
-        Section("Gone since the last scan", (50, 50), (), [(one.id, str(one.component)) for one in scan.gone]),
+        Section("Resolved since the last scan", (50, 50), (), [(one.id, str(one.component)) for one in scan.gone]),
         Section("Notes", (100,), (), [(one,) for one in scan.notes]),
         Section("Sources", (100,), (), [(one,) for one in scan.sources]),
-        Section("Components", (28, 14, 22, 36), ("Name", "Version", "Licence", "Found in"), components),
+        Section("Components", (28, 14, 22, 36), ("Name", "Version", "License", "Found in"), components),
     )
-    text = f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings fail from {scan.fail_on} on."
-    return as_html(Sheet(title="Scan of dependencies", verdict=scan.verdict, summary=text, sections=sections))
+    text = (
+        f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings of severity {scan.fail_on} or higher "
+        "fail the scan."
+    )
+    return as_html(Sheet(title="Dependency scan", verdict=scan.verdict, summary=text, sections=sections))
 
 
 def sarif(scan: Scan) -> bytes:
@@ -102,7 +105,7 @@ def _rule(finding: Vulnerability) -> dict[str, Any]:
 
 
 def _result(finding: Vulnerability) -> dict[str, Any]:
-    fix = f"Version {finding.fixed_in} fixes it." if finding.fixed_in else "No fix is known."
+    fix = f"Fixed in version {finding.fixed_in}." if finding.fixed_in else "No fix is known."
     # Readers show the first location, and can do so only for the line of a file.
     places = sorted(finding.component.places, key=lambda place: ":" not in place)
     return {

@@ -44,7 +44,7 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
         return await programs.yanked(programs.located(online.pip_audit), packages)
 
     strange = (one for one in components if not one.cpe and one not in packages)
-    known = AdvisorySet(doubts=tuple(f"nobody was asked about {one}, which is no proper pin" for one in strange))
+    known = AdvisorySet(doubts=tuple(f"{one} was not checked because it is not a valid pin" for one in strange))
     known += await _reported("OSV through pip-audit", osv)
     known += await _reported("the package index through pip", index)
     return known + await _reported("NVD", partial(nvd.about, products)) if products else known
@@ -61,7 +61,7 @@ async def _reported(source: str, question: Callable[[], Awaitable[list[Advisory]
     try:
         return AdvisorySet(advisories=tuple(await question()), sources=(source,))
     except (Unavailable, Corrupt) as error:
-        return AdvisorySet(doubts=(f"asking {source} failed: {error.message}",))
+        return AdvisorySet(doubts=(f"querying {source} failed: {error.message}",))
 
 
 async def _rated(
@@ -81,4 +81,4 @@ async def _rated(
 async def _osv_rating(url: str, patience: RetryPolicy, name: str) -> Rating | None:
     """Reads the record itself, because pip-audit passes on no score."""
     body = await fetch(f"{url.rstrip('/')}/vulns/{quote(name, safe='')}", {}, patience)
-    return read(OsvRecord, body, "its answer").rating() if body else None
+    return read(OsvRecord, body, "the response").rating() if body else None

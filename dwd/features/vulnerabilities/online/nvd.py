@@ -30,7 +30,7 @@ class Nvd:
         for product in sorted(products):
             reported = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
             if not reported:  # each of them has had a CVE, so NVD has renamed it or has lost its data
-                raise Corrupt("advisories.malformed", f"it knows nothing of {product}")
+                raise Corrupt("advisories.malformed", f"no entries found for {product}")
             known = product_of(product)
             if known.cna:
                 reported |= await self._advisories(product, {"sourceIdentifier": known.cna})
@@ -50,11 +50,11 @@ class Nvd:
         while start < total:
             paging = {"startIndex": str(start), "resultsPerPage": str(PAGE_CVES)}
             if (body := await fetch(self._url, query | paging, self._patience)) is None:
-                raise Unavailable("advisories.unreachable", "it answered with the status 404")
-            page = await asyncio.to_thread(read, NvdPage, body, "its answer")
+                raise Unavailable("advisories.unreachable", "the server returned 404")
+            page = await asyncio.to_thread(read, NvdPage, body, "the response")
             shrank = start > 0 and page.total < total  # later records have moved to pages that were read already
             if page.start != start or page.total > CVES_MAX or shrank or (start < page.total and not page.entries):
-                raise Corrupt("advisories.malformed", "its pages do not add up")
+                raise Corrupt("advisories.malformed", "the paginated results are inconsistent")
             start, total = start + len(page.entries), page.total
             for entry in page.entries:
                 yield entry.cve

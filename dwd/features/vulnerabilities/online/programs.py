@@ -72,7 +72,7 @@ async def audited(program: Path, packages: Sequence[Component], osv_url: str) ->
     for batch in _batches(packages):
         words = (str(program), *options, "--no-deps", "--disable-pip", "--strict", "--progress-spinner", "off")
         text = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
-        audit = await asyncio.to_thread(read, _Audit, text, "its report")
+        audit = await asyncio.to_thread(read, _Audit, text, "the report")
         reported = {canonicalize_name(one.name): one.vulns for one in audit.dependencies if one.vulns is not None}
         _require_all(batch, reported)
         found += [_advisory(one, package) for package in batch for one in reported[canonicalize_name(package.name)]]
@@ -86,7 +86,7 @@ async def yanked(program: Path, packages: Sequence[Component]) -> list[Advisory]
     for batch in _batches(packages):
         words = (str(program.with_name("python")), "-m", "pip", "install", *options, "--disable-pip-version-check")
         text = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
-        report = await asyncio.to_thread(read, _Installation, text, "its report")
+        report = await asyncio.to_thread(read, _Installation, text, "the report")
         reported = {canonicalize_name(one.metadata.name): one.is_yanked for one in report.install}
         _require_all(batch, reported)
         found += [_withdrawal(one) for one in batch if reported[canonicalize_name(one.name)]]
@@ -103,7 +103,7 @@ def _batches(packages: Iterable[Component]) -> list[list[Component]]:
 
 def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
     if lacking := sorted({one.name for one in batch}.difference(answered)):
-        raise Corrupt("advisories.malformed", f"it says nothing of {first_few(lacking)}")
+        raise Corrupt("advisories.malformed", f"the report does not cover {first_few(lacking)}")
 
 
 def _advisory(reported: _Vulnerability, package: Component) -> Advisory:
@@ -129,7 +129,7 @@ def _withdrawal(package: Component) -> Advisory:
     return Advisory(
         id=f"{YANKED}{package.name}-{package.version}",
         subject=package.subject,
-        summary="Its authors have withdrawn this release from the package index",
+        summary="This release was yanked from the package index",
         versions=(package.version,),
     )
 
@@ -154,11 +154,11 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
             err.seek(max(0, err.tell() - KIB))
             text, complaint = out.read(OUTPUT_BYTES_MAX), err.read(KIB).decode(errors="replace")
     except TimeoutError:
-        raise Unavailable("advisories.unreachable", f"it did not end within {RUN_SECONDS:g} s") from None
+        raise Unavailable("advisories.unreachable", f"the program did not finish within {RUN_SECONDS:g} s") from None
     except OSError as error:
-        raise Unavailable("advisories.no_program", f"it cannot be run: {error.strerror}") from None
+        raise Unavailable("advisories.no_program", f"cannot run the program: {error.strerror}") from None
     if code not in fine or not text:
-        raise Unavailable("advisories.unreachable", _cause(complaint) or f"it ended with {code}")
+        raise Unavailable("advisories.unreachable", _cause(complaint) or f"the program exited with status {code}")
     return text
 
 

@@ -42,7 +42,7 @@ async def fetch(url: str, query: Mapping[str, str], patience: RetryPolicy) -> by
             return body if status == HTTPStatus.OK else None
         if status not in _PASSING:
             break
-    raise Unavailable("advisories.unreachable", f"it answered with the status {status}")
+    raise Unavailable("advisories.unreachable", f"the server returned {status}")
 
 
 async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int, bytes]:
@@ -58,9 +58,9 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
             async for piece in answer.content.iter_chunked(64 * KIB):
                 body += piece
                 if len(body) > ANSWER_BYTES_MAX:
-                    raise Unavailable("advisories.unreachable", "its answer is too long")
+                    raise Unavailable("advisories.unreachable", "the response is too large")
             return answer.status, bytes(body)
     except aiohttp.ClientConnectorDNSError as error:
-        raise Unavailable("advisories.unreachable", f"the name {error.host} was not resolved") from None
+        raise Unavailable("advisories.unreachable", f"cannot resolve {error.host}") from None
     except HTTP_FAILURES as error:
         raise Unavailable("advisories.unreachable", failure_of(error, seconds)) from None

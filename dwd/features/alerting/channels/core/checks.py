@@ -26,10 +26,13 @@ _VENDORS = {
     Kind.OPSGENIE: (opsgenie.ENDPOINT, opsgenie.ENDPOINT_EU),
 }
 _KEYS = {
-    Kind.PAGERDUTY: (r"[A-Za-z0-9]{32}", "PagerDuty needs its integration key, of 32 letters and digits"),
-    Kind.OPSGENIE: (r"[A-Za-z0-9-]{16,128}", "OpsGenie needs the API key of an integration"),
-    Kind.WEBHOOK: (rf"([ -~]{{{SIGNING_KEY_MIN},256}})?", f"a signing key has {SIGNING_KEY_MIN} to 256 characters"),
-    Kind.EMAIL: (r"[^\x00-\x1f]{0,512}", "a password has at most 512 characters, and no control characters"),
+    Kind.PAGERDUTY: (r"[A-Za-z0-9]{32}", "PagerDuty requires an integration key of 32 letters and digits"),
+    Kind.OPSGENIE: (r"[A-Za-z0-9-]{16,128}", "OpsGenie requires an integration API key"),
+    Kind.WEBHOOK: (
+        rf"([ -~]{{{SIGNING_KEY_MIN},256}})?",
+        f"the signing key must have {SIGNING_KEY_MIN} to 256 characters",
+    ),
+    Kind.EMAIL: (r"[^\x00-\x1f]{0,512}", "the password must have at most 512 characters and no control characters"),
 }
 _URL = re.compile(r"[!-\[\]-~]{1,2048}")
 _HOST = re.compile(r"[a-z0-9_][a-z0-9_.-]{0,252}|[0-9a-f:.]{2,45}")
@@ -40,7 +43,7 @@ def parse_kind(text: str) -> Kind:
     """Raises InvalidArgument."""
     kinds = {kind.value: kind for kind in Kind}
     if text not in kinds:
-        raise _bad("that is not a kind of channel", f"the kinds are {', '.join(kinds)}")
+        raise _bad("unknown channel kind", f"use one of: {', '.join(kinds)}")
     return kinds[text]
 
 
@@ -49,7 +52,7 @@ def parse_severities(texts: Iterable[str]) -> tuple[Severity, ...]:
     names = {text.lower() for text in texts}
     found = tuple(one for one in Severity if not names or one.name.lower() in names)
     if names and names != {"none"} and len(found) != len(names):
-        raise _bad("that is not a severity", "give info, warning and critical, or none alone")
+        raise _bad("unknown severity", "specify any of info, warning and critical, or only `none`")
     return found
 
 
@@ -57,30 +60,34 @@ def checked(channel: Channel, secrets: Secrets, *, eu: bool = False) -> Channel:
     """Returns the channel as it is kept, with its endpoint and networks in one form. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(channel.name):
-            raise _bad("that is not a name for a channel", f"a name has {rule.allowed}")
-    pattern, wanted = _KEYS.get(channel.kind, ("", f"{channel.kind.value} takes no key: its URL is the secret"))
+            raise _bad("invalid channel name", f"use {rule.allowed}")
+    pattern, wanted = _KEYS.get(channel.kind, ("", f"{channel.kind.value} does not use a key; its URL is the secret"))
     if re.fullmatch(pattern, secrets.key) is None:
-        raise _bad(wanted, "--secret-file FILE gives the key or password, and - stands for standard input")
+        raise _bad(wanted, "pass the key or password with --secret-file FILE (- reads standard input)")
     _check_opsgenie(channel)
     _check_mail(channel, secrets)
     endpoint, networks = _endpoint(channel, secrets, eu=eu), _networks(channel.networks)
     if endpoint.startswith(("http://", "smtp+plain://")) and not networks:
-        raise _bad("without TLS a channel must stay in a network that you name", "use TLS, or --allow-network CIDR")
+        raise _bad(
+            "a channel without TLS must be restricted to an allowed network", "use TLS, or pass --allow-network CIDR"
+        )
     if endpoint.startswith("smtp+plain://") and channel.mail.user:
-        raise _bad("a password is never sent without TLS", "use smtp:// or smtps://")
+        raise _bad("a password cannot be sent without TLS", "use smtp:// or smtps://")
     return replace(channel, endpoint=endpoint, networks=networks)
 
 
 def _endpoint(channel: Channel, secrets: Secrets, *, eu: bool) -> str:
     kind = channel.kind
     if eu and (kind not in _VENDORS or channel.endpoint):
-        raise _bad("--eu chooses the European host of PagerDuty or OpsGenie", "leave out --eu or --endpoint")
+        raise _bad("--eu only selects the default European host of PagerDuty or OpsGenie", "omit --eu or --endpoint")
     if kind not in {*_VENDORS, Kind.EMAIL}:
         if channel.endpoint or not secrets.url:
-            raise _bad(f"{kind.value} needs a URL, which is a secret", "give it with --url-file FILE, not --endpoint")
+            raise _bad(f"{kind.value} requires a secret URL", "pass it with --url-file FILE, not --endpoint")
         return _origin(secrets.url, _WEB, example="https://hooks.example.com/PATH", path=True)
     if secrets.url:
-        raise _bad(f"{kind.value} takes no secret URL", "leave out --url-file; --endpoint names another server")
+        raise _bad(
+            f"{kind.value} does not use a secret URL", "omit --url-file; use --endpoint to specify another server"
+        )
     if kind is Kind.EMAIL:
         return _mail_endpoint(channel.endpoint)
     if kind is Kind.OPSGENIE and channel.endpoint:
@@ -93,8 +100,8 @@ def _mail_endpoint(url: str) -> str:
     origin = _origin(url, _SMTP, example="--endpoint smtp://mail.example.com:587", path=True)
     name = urlsplit(url).path.strip("/")
     if "?" in url or (name and not DOMAIN.fullmatch(name)):
-        hint = "write it like smtp://mail.example.com:587/dwd.example.com, or leave it out"
-        raise _bad("only the full domain name for EHLO may follow the mail server", hint)
+        hint = "use the form smtp://mail.example.com:587/dwd.example.com, or omit the path"
+        raise _bad("the path after the mail server must be a fully qualified domain name for EHLO", hint)
     return f"{origin}/{name}" if name else origin
 
 
@@ -103,13 +110,13 @@ def _opsgenie_endpoint(url: str, secrets: Secrets) -> str:
     origin = _origin(url, _WEB, example=opsgenie.ENDPOINT_JSM, path=True)
     path = urlsplit(url).path.rstrip("/").removesuffix("/v2/alerts")
     if "?" in url or secrets.key in path or not _API_PATH.fullmatch(path):
-        raise _bad("the address is malformed", f"write it like {opsgenie.ENDPOINT_JSM}, without a key or a query")
+        raise _bad("the address is malformed", f"use the form {opsgenie.ENDPOINT_JSM}, without a key or query string")
     return origin + path
 
 
 def _origin(url: str, ports: dict[str, int], *, example: str, path: bool) -> str:
     """Returns scheme, host and port. A web address leaves out its usual port."""
-    refusal = _bad("the address is missing or malformed", f"write it like {example}, without a user")
+    refusal = _bad("the address is missing or malformed", f"use the form {example}, without a user name")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
@@ -127,41 +134,41 @@ def _networks(texts: tuple[str, ...]) -> tuple[str, ...]:
     try:
         return tuple(dict.fromkeys(str(ip_network(text)) for text in texts))
     except ValueError:
-        raise _bad("that is not a network", "write it like 10.1.0.0/16, or give one address") from None
+        raise _bad("invalid network", "specify a CIDR such as 10.1.0.0/16, or a single address") from None
 
 
 def _check_opsgenie(channel: Channel) -> None:
     genie = channel.genie
     if channel.kind is not Kind.OPSGENIE and genie != OpsGenieOptions():
-        raise _bad("only OpsGenie has teams, schedules, tags, priorities and a heartbeat", "leave them out")
+        raise _bad("teams, schedules, tags, priorities and a heartbeat apply only to OpsGenie", "omit these options")
     _check_list(genie.teams, "teams", 100)
     _check_list(genie.schedules, "schedules", 100)
     _check_list(genie.tags, "tags", opsgenie.TAG_MAX)
     if re.fullmatch(r"(\w[\w .-]{0,199})?", genie.heartbeat) is None:
-        raise _bad("that is not the name of a heartbeat", "it has letters, digits, spaces, dots and dashes")
+        raise _bad("invalid heartbeat name", "use only letters, digits, spaces, dots and dashes")
     for severity, priority in genie.priorities.items():
         if severity not in opsgenie.PRIORITIES or re.fullmatch("P[1-5]", priority) is None:
-            raise _bad("that is not a priority", "write it like warning=P2; priorities run from P1 to P5")
+            raise _bad("invalid priority", "use the form warning=P2, with a priority from P1 to P5")
 
 
 def _check_mail(channel: Channel, secrets: Secrets) -> None:
     mail = channel.mail
     if channel.kind is not Kind.EMAIL:
         if mail != Mail():
-            raise _bad("only e-mail has a sender, recipients and a user", "leave them out")
+            raise _bad("a sender, recipients and a user apply only to email", "omit these options")
         return
     _check_list(mail.recipients, "recipients", 254)
     if not mail.recipients or not all(map(_MAILBOX.fullmatch, (mail.sender, *mail.recipients))):
         raise _bad(
-            "e-mail needs a sender and recipients", "write them like --from dwd@example.com --to ops@example.com"
+            "email requires a sender and recipients", "pass them as in --from dwd@example.com --to ops@example.com"
         )
     if bool(mail.user) != bool(secrets.key) or len(mail.user) > 254 or not mail.user.isprintable():
-        raise _bad("a user and a password go together", "give both --user and --secret-file, or neither")
+        raise _bad("a user and a password must be specified together", "pass both --user and --secret-file, or neither")
 
 
 def _check_list(texts: tuple[str, ...], what: str, length_max: int) -> None:
     if len(texts) > LIST_MAX or not all(0 < len(text) <= length_max and text.isprintable() for text in texts):
-        raise _bad(f"the {what} do not fit", f"give at most {LIST_MAX}, each of 1 to {length_max} characters")
+        raise _bad(f"invalid list of {what}", f"specify at most {LIST_MAX}, each with 1 to {length_max} characters")
 
 
 def _bad(message: str, hint: str) -> InvalidArgument:

@@ -23,7 +23,7 @@ ANSWER_BYTES_MAX = 32 * 1024
 WAIT_SECONDS_MAX = 3_600.0
 """A vendor that asks for a longer wait gets this one."""
 QUOTE_BYTES_MAX = 160
-NEW_SECRET = "give it a key or URL that is valid: `dwctl alert channels add --replace`"  # noqa: S105
+NEW_SECRET = "set a valid key or URL with `dwctl alert channels add --replace`"  # noqa: S105
 _PASSING = frozenset({408, 409, 423, 425, 429})
 """The statuses of 4xx that may pass without anybody's doing."""
 _TOKEN = re.compile(r"[\w+/=%-]{24,}")
@@ -63,14 +63,18 @@ def encoded(document: object) -> bytes:
 def outcome_of(request: Request, answer: Answer, secrets: Secrets, now_unix_ms: int) -> Outcome:
     status = answer.status
     if status // 100 == 2:
-        return Delivered() if request.confirms(answer) else Retry(reason=f"it answered {status}, but did not confirm")
+        return (
+            Delivered()
+            if request.confirms(answer)
+            else Retry(reason=f"the server returned {status}, but did not confirm delivery")
+        )
     if status // 100 == 3:
-        hint = "redirects are never followed: add the channel with its final address"
-        return Refused(reason=f"it answered {status}, which is a redirect", hint=hint)
+        hint = "redirects are not followed; add the channel with its final address"
+        return Refused(reason=f"the server returned a redirect ({status})", hint=hint)
     if status // 100 != 4 or status in _PASSING:
-        return Retry(reason=f"it answered {status}", after_seconds=_wait(answer, now_unix_ms))
+        return Retry(reason=f"the server returned {status}", after_seconds=_wait(answer, now_unix_ms))
     said = quoted(_complaint(answer), secrets)
-    return Refused(reason=f"it answered {status}" + (f": {said}" if said else ""), hint=NEW_SECRET)
+    return Refused(reason=f"the server returned {status}" + (f": {said}" if said else ""), hint=NEW_SECRET)
 
 
 def quoted(text: str, secrets: Secrets) -> str:

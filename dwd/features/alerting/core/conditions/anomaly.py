@@ -73,13 +73,15 @@ class Anomaly(SignalCondition):
     def judge(self, readings: Readings) -> ConditionResult:
         if readings.silent:  # the past would lack that node's share, while the others carry it now
             return ConditionResult(
-                doubts=(MissingData(reason="the history of a node that does not answer is missing"),)
+                doubts=(MissingData(reason="the metrics history of an unreachable node is missing"),)
             )
         instances, clear, doubts = [], [], []
         for labels, series in self.signal.series(readings, self.span).items():
             found = score(series.values, self.season_seconds // self.span.step, self.spread_min)
             if found is None:
-                reason = f"an anomaly needs a value now, {SAMPLES_MIN} samples and {SEASONS_MIN} earlier seasons"
+                reason = (
+                    f"anomaly detection needs a current value, {SAMPLES_MIN} samples and {SEASONS_MIN} earlier seasons"
+                )
                 doubts.append(MissingData(reason=reason, labels=labels))
             elif (found.z if self.rises_only else abs(found.z)) > self.z:
                 instances.append(self._instance(labels, found))
@@ -90,15 +92,16 @@ class Anomaly(SignalCondition):
     def _instance(self, labels: Labels, found: Score) -> Instance:
         show = self.signal.unit.show
         explanation = (
-            f"Expected at this time: {show(found.expected)}. Seen: {show(found.seen)}. "
-            f"That is {abs(found.z):.1f} times the usual deviation of {found.samples} samples; the limit is {self.z:g}."
+            f"Expected at this time: {show(found.expected)}. Observed: {show(found.seen)}. The difference is "
+            f"{abs(found.z):.1f} times the typical deviation of {found.samples} samples; the limit is "
+            f"{self.z:g}."
         )
         return Instance(labels=labels, value=found.z, explanation=explanation)
 
     def __str__(self) -> str:
         way = "above" if self.rises_only else "away from"
         season = Unit.SECONDS.show(self.season_seconds)
-        return f"{self.signal} is more than {self.z:g} deviations {way} what it is every {season}"
+        return f"{self.signal} is more than {self.z:g} deviations {way} its seasonal baseline (period {season})"
 
 
 def score(values: Sequence[float | None], period: int, spread_min: float) -> Score | None:

@@ -56,11 +56,13 @@ class Forecast(SignalCondition):
     def _instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
         seconds, show = left / fall, self.signal.unit.show
         day, _, _ = format_time(now_unix_ms + round(seconds * 1000)).partition(" ")
-        pace = f"{show(left)} are left, and {show(fall * DAY_SECONDS)} go each day"
+        pace = f"{show(left)} left, decreasing by {show(fall * DAY_SECONDS)} per day"
         return Instance(
-            labels=labels, value=seconds, explanation=f"{pace}. It is full on {day}, in {Unit.SECONDS.show(seconds)}."
+            labels=labels,
+            value=seconds,
+            explanation=f"{pace}. Expected to be full on {day}, in {Unit.SECONDS.show(seconds)}.",
         )
 
     def __str__(self) -> str:
         within, past = Unit.SECONDS.show(self.within_seconds), Unit.SECONDS.show(self.span.seconds)
-        return f"{self.signal} will reach 0 within {within}, at the pace of the last {past}"
+        return f"{self.signal} will reach 0 within {within}, based on the trend of the last {past}"

@@ -91,11 +91,11 @@ class Signal:
     def _missing_data(self, readings: Readings) -> Iterator[MissingData]:
         if self.of_leader:
             if readings.leader_unready:
-                yield MissingData(reason="the leader of control has not reported all yet")
+                yield MissingData(reason="the control group leader has not reported all metrics yet")
             return
         by_node = NODE in self.query.by
         silent = readings.silent if by_node else readings.silent - readings.down
-        for nodes, what in ((silent, "no answer came from"), (readings.unready, "not all has been reported yet by")):
+        for nodes, what in ((silent, "no response from"), (readings.unready, "metrics are still incomplete for")):
             reason = f"{what} {first_few(sorted(nodes))}"
             if by_node:
                 yield from (MissingData(reason=reason, labels=((NODE, node),)) for node in sorted(nodes))

@@ -51,10 +51,10 @@ def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> event
     first, firing = alerts[0], alerts[0].state is State.FIRING
     if len(alerts) > 1:
         names = first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
-        text = f"{len(alerts):,} alerts of {names} {'fire' if firing else f'are {first.state}'}"
+        text = f"{len(alerts):,} alerts of {names} are {first.state}"
     else:
         lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
-        text = f"Alert {first.name} {'fires' if firing else f'is {first.state}{lasted}'}: {summary(first, rules)}"
+        text = f"Alert {first.name} is {first.state}{lasted}: {summary(first, rules)}"
     own = [subjects.alert(alert.name) for alert in alerts]
     others = dict.fromkeys(thing for alert in alerts for thing in subjects_of(alert))
     if firing:

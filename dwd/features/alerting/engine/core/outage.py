@@ -29,9 +29,15 @@ class Outage:
 
 def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
     """`write_error` is empty unless the node leads control and cannot write to it."""
-    explanation = f"{node} reaches no leader of control: most voters are down or have full disks, or {node} is cut off."
+    explanation = (
+        f"{node} cannot reach a control group leader: most voters are down or have full disks, or {node} is "
+        "partitioned from them."
+    )
     if write_error:
-        explanation = f"{node} leads control, but cannot write to it: {write_error}. Check the disks of the voters."
+        explanation = (
+            f"{node} is the control group leader, but cannot write to the group: {write_error}. Check the voters' "
+            "disks."
+        )
     alert = Alert(
         rule=rule.name,
         labels=(),

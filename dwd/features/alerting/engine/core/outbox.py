@@ -84,8 +84,8 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
 def post(draft: Draft, key: str, report: Notification, channels: Sequence[str]) -> int:
     """Enqueues a report once for each key, and returns for how many channels. Raises InvalidArgument."""
     if len(report.text.encode()) + sum(len(one.content) for one in report.attachments) > REPORT_BYTES_MAX:
-        message = f"a report has at most {REPORT_BYTES_MAX // KIB} KiB"
-        raise InvalidArgument("alert.report_size", message, hint="leave out an attachment")
+        message = f"a report must be at most {REPORT_BYTES_MAX // KIB} KiB"
+        raise InvalidArgument("alert.report_size", message, hint="omit an attachment")
     if key in draft.posted or not channels:
         return 0
     for old in [one for one in draft.posted.values() if draft.steady_ms - one.steady_ms > POSTED_KEPT_MS]:
@@ -138,7 +138,7 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
             dead = replace(delivery, attempts=attempts, due_steady_ms=due, error=error, dead=True)
             draft.deliveries[delivery.number] = dead
             if not delivery.dead:
-                text = f"Delivery {delivery.name} to {delivery.channel} was given up: {error}"
+                text = f"Delivery {delivery.name} to {delivery.channel} failed permanently: {error}"
                 events.add_event(draft, "dead_letter", text, warning=True)
         case _:
             assert_never(outcome)
@@ -155,7 +155,7 @@ def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[
     for one in chosen:
         draft.deliveries[one.number] = replace(one, attempts=0, due_steady_ms=0, dead=False)
     if dead := sum(one.dead for one in chosen):
-        events.add_event(draft, "outbox", f"The outbox tries {counted(dead, 'dead letter')} again", by=by)
+        events.add_event(draft, "outbox", f"Retrying {counted(dead, 'dead letter')} from the outbox", by=by)
     return chosen
 
 
@@ -163,12 +163,12 @@ def drop(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[D
     """Forgets dead letters. Raises NotFound, InvalidArgument, Conflict."""
     named = _named(draft, names, channel)
     for one in (one for one in named if names and not one.dead):
-        raise Conflict("delivery.waits", f"{one.name} is still being tried", hint="only dead letters can be dropped")
+        raise Conflict("delivery.waits", f"{one.name} is still being retried", hint="only dead letters can be dropped")
     chosen = [one for one in _with_their_streams(draft, named) if one.dead]
     for one in chosen:
         del draft.deliveries[one.number]
     if chosen:
-        events.add_event(draft, "outbox", f"The outbox forgot {counted(len(chosen), 'dead letter')}", by=by)
+        events.add_event(draft, "outbox", f"Dropped {counted(len(chosen), 'dead letter')} from the outbox", by=by)
     return chosen
 
 
@@ -193,7 +193,7 @@ def failed_channels(deliveries: Collection[Delivery], *, above: float) -> Condit
             Instance(
                 labels=(("channel", channel),),
                 value=count,
-                explanation=f"{counted(count, 'message')} could not be delivered: {errors[channel]}.",
+                explanation=f"{counted(count, 'notification')} could not be delivered: {errors[channel]}.",
             )
             for channel, count in dead_letters(deliveries).items()
             if count > above
@@ -218,14 +218,14 @@ def _make_room(draft: Draft, own: Sequence[Delivery]) -> None:
     for one in own:
         if one.stream == oldest.stream and one.dead == oldest.dead:
             del draft.deliveries[one.number]
-    text = f"The outbox of {oldest.channel} is full, and forgot: {oldest.title}"
+    text = f"The outbox of {oldest.channel} is full; dropped: {oldest.title}"
     events.add_event(draft, "outbox", text, warning=True)
 
 
 def _named(draft: Draft, names: Sequence[str], channel: str) -> list[Delivery]:
     found = [] if names else list(draft.deliveries.values())
     for name in names:
-        if (one := draft.deliveries.get(number_of(name, "d", "a delivery"))) is None:
+        if (one := draft.deliveries.get(number_of(name, "d", "a delivery ID"))) is None:
             raise NotFound("delivery.not_found", f"{name} is not in the outbox", hint="see `dwctl alert outbox list`")
         found.append(one)
     return [one for one in found if channel in {"", one.channel}]

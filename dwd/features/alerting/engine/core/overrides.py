@@ -41,15 +41,17 @@ def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
         return shipped[name]
     close = get_close_matches(name[:64], shipped, n=1)
     hint = f"did you mean {close[0]}?" if close else "see `dwctl alert rules list`"
-    raise NotFound("alert.no_rule", f"there is no rule {name[:64]!r}", hint=hint)
+    raise NotFound("alert.no_rule", f"rule {name[:64]!r} not found", hint=hint)
 
 
 def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None:
     """Merges `change` into the rule's override, or replaces the override with `reset`. Raises InvalidArgument."""
     if not all(0 <= (seconds or 0) <= SECONDS_MAX for seconds in (change.for_seconds, change.clear_seconds)):
-        raise InvalidArgument("alert.tuning", "a rule waits 7 days at most", hint="give a shorter time")
+        raise InvalidArgument(
+            "alert.tuning", "rule durations must be between 0 and 7 days", hint="specify a shorter duration"
+        )
     if change.threshold is not None and (rule.threshold is None or not math.isfinite(change.threshold)):
-        message = f"{rule.name} takes {'no threshold' if rule.threshold is None else 'a finite threshold'}"
+        message = f"{rule.name} {'has no threshold' if rule.threshold is None else 'requires a finite threshold'}"
         raise InvalidArgument("alert.tuning", message, hint=f"see `dwctl alert rules show {rule.name}`")
     before = draft.tunings.get(rule.name)
     given = {one.name: value for one in fields(change) if (value := getattr(change, one.name)) is not None}
@@ -58,10 +60,10 @@ def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None
     result = tuned(rule, after)
     if after == RuleOverride(rule=rule.name, by=change.by):
         draft.tunings.pop(rule.name, None)
-        text = "is as it was shipped"
+        text = "was reset to its defaults"
     else:
         draft.tunings[rule.name] = after
-        figures = f"is {result.severity.name.lower()} after {result.for_seconds} s of: {result.condition}"
-        text = "is disabled" if after.disabled else figures
+        figures = f"now fires as {result.severity.name.lower()} after {result.for_seconds} s when {result.condition}"
+        text = "was disabled" if after.disabled else figures
     if draft.tunings.get(rule.name) != before:
-        events.add_event(draft, "rule", f"The rule {rule.name} {text}", by=change.by)
+        events.add_event(draft, "rule", f"Rule {rule.name} {text}", by=change.by)

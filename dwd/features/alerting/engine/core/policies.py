@@ -71,38 +71,40 @@ def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str
     _check(policy)
     known = {ALL, *channels}
     for name in (name for step in policy.steps for name in step.channels if name not in known):
-        message = f"there is no channel {name[:64]!r}"
+        message = f"channel {name[:64]!r} not found"
         raise NotFound("alert.no_such_channel", message, hint="see `dwctl alert channels list`")
     if policy.name not in draft.policies and len(draft.policies) >= POLICIES_MAX:
         hint = "see `dwctl alert escalation list`"
-        raise Busy("escalation.too_many", f"there are {POLICIES_MAX} policies", hint=hint)
+        raise Busy("escalation.too_many", f"at most {POLICIES_MAX} escalation policies are allowed", hint=hint)
     draft.policies[policy.name] = policy
-    events.add_event(draft, "escalation", f"The escalation policy {policy.name} was set", by=by)
+    events.add_event(draft, "escalation", f"Escalation policy {policy.name} was set", by=by)
 
 
 def remove_policy(draft: Draft, name: str, *, by: str) -> None:
     """Raises NotFound."""
     if draft.policies.pop(name, None) is None:
-        message = f"nobody has set a policy {name[:64]!r}"
+        message = f"no custom escalation policy {name[:64]!r} exists"
         raise NotFound("escalation.not_found", message, hint="see `dwctl alert escalation list`")
-    events.add_event(draft, "escalation", f"The escalation policy {name} was removed", by=by)
+    events.add_event(draft, "escalation", f"Escalation policy {name} was removed", by=by)
 
 
 def _check(policy: Policy) -> None:
     waits = [step.after_seconds for step in policy.steps]
     demands = {
-        "a name has up to 64 lower-case letters, digits, - and _": all(
+        "names must have 1 to 64 lowercase letters, digits, - and _": all(
             map(_NAME.fullmatch, (policy.name, *policy.group_by))
         ),
-        "the policy `default` fits every alert, so it has no matchers": policy.name != BUILT_IN.name
+        "the policy `default` applies to every alert and cannot have matchers": policy.name != BUILT_IN.name
         or not policy.matchers,
-        f"a policy has 1 to {PARTS_MAX} steps": 0 < len(waits) <= PARTS_MAX,
-        f"a step names 1 to {PARTS_MAX} channels": all(0 < len(step.channels) <= PARTS_MAX for step in policy.steps),
-        "each step comes later than the one before it, and within 7 days": waits == sorted(set(waits))
+        f"a policy must have 1 to {PARTS_MAX} steps": 0 < len(waits) <= PARTS_MAX,
+        f"a step must have 1 to {PARTS_MAX} channels": all(
+            0 < len(step.channels) <= PARTS_MAX for step in policy.steps
+        ),
+        "step delays must increase and be at most 7 days": waits == sorted(set(waits))
         and max(waits, default=0) <= WAIT_SECONDS_MAX,
-        "reminders are 1 minute to 7 days apart": not policy.remind_seconds
+        "the reminder interval must be between 1 minute and 7 days": not policy.remind_seconds
         or REMIND_SECONDS_MIN <= policy.remind_seconds <= WAIT_SECONDS_MAX,
-        f"a policy groups by {PARTS_MAX} labels at most": len(policy.group_by) <= PARTS_MAX,
+        f"a policy can group by at most {PARTS_MAX} labels": len(policy.group_by) <= PARTS_MAX,
     }
     for demand in (demand for demand, met in demands.items() if not met):
         raise InvalidArgument("escalation.invalid", demand, hint="see `dwctl alert escalation set --help`")

@@ -77,16 +77,20 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
     """Returns the silence with its number. Raises InvalidArgument, Busy."""
     checked_comment(wanted.comment)
     if not wanted.maintenance and all_match(wanted.matchers, {}):
-        hint = "name a label, like rule=NodeDown or node=n3; --maintenance may mute everything"
-        raise InvalidArgument("silence.too_wide", "a silence needs a matcher that asks for some label", hint=hint)
+        hint = "specify a label, such as rule=NodeDown or node=n3; only --maintenance can mute all alerts"
+        raise InvalidArgument(
+            "silence.too_wide", "a silence needs at least one matcher that requires a label", hint=hint
+        )
     if not 0 < wanted.ends_unix_ms - wanted.starts_unix_ms <= LASTS_MS_MAX:
-        hint = "`dwctl alert rules disable` switches a rule off for good"
-        raise InvalidArgument("silence.time", "a silence lasts from 1 second to 90 days", hint=hint)
+        hint = "use `dwctl alert rules disable` to turn a rule off permanently"
+        raise InvalidArgument("silence.time", "a silence must last between 1 second and 90 days", hint=hint)
     if wanted.ends_unix_ms <= draft.unix_ms or wanted.starts_unix_ms > draft.unix_ms + AHEAD_MS_MAX:
-        message = "a silence ends in the future, and starts within a year"
-        raise InvalidArgument("silence.time", message, hint=f"it is {format_time(draft.unix_ms)} in the cluster")
+        message = "a silence must end in the future and start within a year"
+        raise InvalidArgument("silence.time", message, hint=f"the cluster time is {format_time(draft.unix_ms)}")
     if len(draft.silences) >= SILENCES_MAX:
-        raise Busy("silence.too_many", f"there are {SILENCES_MAX} silences", hint="see `dwctl alert silence list`")
+        raise Busy(
+            "silence.too_many", f"at most {SILENCES_MAX} silences are allowed", hint="see `dwctl alert silence list`"
+        )
     # A window that began in the past would excuse failures after the fact.
     starts = max(wanted.starts_unix_ms, draft.unix_ms)
     made = replace(wanted, number=draft.next_number("silence"), starts_unix_ms=starts)
@@ -100,9 +104,9 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
 
 def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
     """Ends a silence and returns it. Raises NotFound, InvalidArgument."""
-    silence = draft.silences.get(number_of(name, "s", "a silence"))
+    silence = draft.silences.get(number_of(name, "s", "a silence ID"))
     if silence is None or silence.ends_unix_ms <= draft.unix_ms:
-        raise NotFound("silence.not_found", f"there is no silence {name}", hint="see `dwctl alert silence list`")
+        raise NotFound("silence.not_found", f"silence {name} not found", hint="see `dwctl alert silence list`")
     ended = replace(silence, starts_unix_ms=min(silence.starts_unix_ms, draft.unix_ms), ends_unix_ms=draft.unix_ms)
     if ended.maintenance:
         draft.silences[ended.number] = ended

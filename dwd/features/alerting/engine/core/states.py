@@ -74,7 +74,7 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Wor
             if alert.state is State.PENDING:
                 del draft.alerts[alert.key]
             else:
-                yield keep(draft, replace(_resolved(draft, alert), comment=alert.comment or "its rule is disabled"))
+                yield keep(draft, replace(_resolved(draft, alert), comment=alert.comment or "the rule is disabled"))
 
     events.add_state_events(draft, (yield from collect(ended(), PIECE)), rules)
 
@@ -118,20 +118,20 @@ def resolve(
 def named(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule]) -> list[Alert]:
     """Returns the open alerts with these ids, or of these rules. Raises NotFound, Conflict, InvalidArgument."""
     if not 0 < len(names) <= ALERTS_PER_RULE_MAX:
-        raise InvalidArgument("alert.ids", "name 1 to 1,000 alerts", hint="`dwctl alert list` shows them")
+        raise InvalidArgument("alert.ids", "name 1 to 1,000 alerts", hint="see `dwctl alert list`")
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number}
     chosen: dict[int, Alert] = {}
     for name in dict.fromkeys(names):
         if name in rules:
             found = {number: alert for number, alert in fired.items() if alert.rule == name}
-        elif (number := number_of(name, "a", "an alert, nor a rule")) in fired:
+        elif (number := number_of(name, "a", "an alert ID or rule name")) in fired:
             found = {number: fired[number]}
         elif number <= draft.head.numbers.get("alert", 0):
-            raise Conflict("alert.resolved", f"{name} is resolved already", hint=f"see `dwctl alert show {name}`")
+            raise Conflict("alert.resolved", f"{name} is already resolved", hint=f"see `dwctl alert show {name}`")
         else:
             found = {}
         if not found:
-            raise NotFound("alert.not_found", f"{name} names no alert that fires", hint="see `dwctl alert list`")
+            raise NotFound("alert.not_found", f"no firing alert matches {name}", hint="see `dwctl alert list`")
         chosen |= found
     return [chosen[number] for number in sorted(chosen)]
 
@@ -151,7 +151,7 @@ def _keep_all(draft: Draft, alerts: Iterable[Alert]) -> Work[list[Alert]]:
     """Raises InvalidArgument where they fit no single change."""
     kept = yield from collect((keep(draft, alert) for alert in alerts), PIECE)
     if draft.is_full(urgent=True):
-        raise InvalidArgument("alert.too_many", "that changes too much at once", hint="name fewer alerts, by their ids")
+        raise InvalidArgument("alert.too_many", "too many alerts to change at once", hint="specify fewer alerts, by ID")
     return kept
 
 

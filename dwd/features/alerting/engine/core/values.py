@@ -214,13 +214,13 @@ class Posted:
 def number_of(text: str, letter: str, what: str) -> int:
     """Returns the number of an id like a17. Raises InvalidArgument."""
     if not re.fullmatch(f"{letter}[1-9][0-9]{{0,17}}", text):
-        raise InvalidArgument("id.malformed", f"not the id of {what}: {text[:40]!r}", hint=f"they look like {letter}17")
+        raise InvalidArgument("id.malformed", f"expected {what}, got {text[:40]!r}", hint=f"IDs look like {letter}17")
     return int(text[1:])
 
 
 def checked_comment(comment: str) -> str:
     """Raises InvalidArgument."""
     if len(comment) > COMMENT_CHARACTERS_MAX or not comment.isprintable():
-        message = f"a comment is one line of at most {COMMENT_CHARACTERS_MAX} characters"
-        raise InvalidArgument("alert.comment", message, hint="name a ticket, and tell the rest there")
+        message = f"a comment must be one line of at most {COMMENT_CHARACTERS_MAX} characters"
+        raise InvalidArgument("alert.comment", message, hint="put the details in a ticket and refer to it")
     return comment

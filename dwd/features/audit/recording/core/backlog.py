@@ -74,7 +74,7 @@ class Backlog:
         batch.lost += 1
         self._take_out(batch)
         batch.acts, batch.count, batch.size = [], 0, 0
-        self._append(batch, lost_events(batch.lost, batch.since_ms, "the spool of the node was full"))
+        self._append(batch, lost_events(batch.lost, batch.since_ms, "the node's spool was full"))
 
     def release(self, batch: Batch) -> None:
         """Frees the memory of a batch that is closed and saved."""
@@ -113,7 +113,7 @@ class Backlog:
 
 def lost_events(count: int, since_ms: int, why: str) -> bytes:
     """Returns the act that stands in the trail for lost ones. A count of zero says that the number is not known."""
-    detail = f"{count or 'an unknown number of'} acts were lost: {why}"
+    detail = f"{count or 'an unknown number of'} events were lost: {why}"
     return encode_event(
         AuditEvent(at_ms=since_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=LOST_ACTION, detail=detail)
     )
@@ -122,14 +122,16 @@ def lost_events(count: int, since_ms: int, why: str) -> bytes:
 def crash_note(now_ms: int) -> AuditEvent:
     """Returns the act with which a daemon begins after a crash."""
     detail = (
-        "the daemon of this node did not stop in order: acts of about its last second, queries that ran, and the "
-        "counts of refusals of its last minute may be missing"
+        "the daemon on this node did not shut down cleanly: events from about its last second, running "
+        "queries, and counts of rejected requests from its last minute may be missing"
     )
     return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
 
 
 def worker_crash_note(now_ms: int, number: int) -> AuditEvent:
-    detail = f"gateway worker {number} of this node did not stop in order: its last refusals may be missing"
+    detail = (
+        f"gateway worker {number} on this node did not shut down cleanly: its last rejected requests may be missing"
+    )
     return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
 
 
@@ -146,12 +148,12 @@ class RecorderStatus:
     """The number of events lost since the daemon started."""
 
 
-def unavailable(why: str = "its group does not answer", *, exists: bool = True) -> Unavailable:
+def unavailable(why: str = "its Raft group is not responding", *, exists: bool = True) -> Unavailable:
     if not exists:
         return Unavailable(
             "audit.unavailable",
-            f"the audit trail begins with version {VERSION} of the metadata, which is not active yet",
-            hint="it becomes active once every node runs a daemon that knows it; see `dwctl raft status`",
+            f"the audit log requires metadata version {VERSION}, which is not active yet",
+            hint="upgrade every node to activate it; see `dwctl raft status`",
         )
-    hint = f"start the nodes that are missing; `dwctl raft status {AUDIT_GROUP}` names them"
-    return Unavailable("audit.unavailable", f"the audit trail is unavailable: {why}", hint=hint)
+    hint = f"start the missing nodes; `dwctl raft status {AUDIT_GROUP}` lists them"
+    return Unavailable("audit.unavailable", f"the audit log is unavailable: {why}", hint=hint)

@@ -45,14 +45,14 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
     """Returns the limit and its reason. Without a quota the trail may take half of the file system."""
     quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
     if usage.used >= quota:
-        return Limit.EVERYBODY, f"the trail has reached its quota of {format_bytes(quota)}"
+        return Limit.EVERYBODY, f"the audit log has reached its quota of {format_bytes(quota)}"
     # The log needs real space even while the database has free pages.
     if usage.free + min(usage.reusable, reserve // 2) < reserve:
         return Limit.EVERYBODY, f"the data disk is down to its reserve of {format_bytes(reserve)}"
     if usage.used >= ANONYMOUS_SHARE * quota:
-        return Limit.ANONYMOUS, f"the trail is near its quota of {format_bytes(quota)}"
+        return Limit.ANONYMOUS, f"the audit log is near its quota of {format_bytes(quota)}"
     if usage.free < 2 * reserve + usage.used:
-        return Limit.ANONYMOUS, "the data disk has no room for a snapshot of the trail beside its reserve"
+        return Limit.ANONYMOUS, "the data disk has too little space above its reserve for an audit log snapshot"
     return Limit.NONE, ""
 
 

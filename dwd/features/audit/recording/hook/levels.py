@@ -16,9 +16,11 @@ OBJECTS = Setting(
     kind=OneOf({level.name.lower(): level for level in Audit}),
     default=Audit.OFF,
     per=Level.BUCKET,
-    affects="The audit trail records no access to objects, the writes and deletions, or all access. With strict it "
-    "records all, and requests are refused while their records cannot be made durable. HIPAA, PCI-DSS and the classes "
-    "PHI and PCI force strict, whatever is set here.",
+    affects=(
+        "Which object access the audit log records: none, writes and deletions, or all. `strict` records all "
+        "access and rejects requests whose records cannot be made durable. HIPAA, PCI-DSS and the data classes "
+        "PHI and PCI force `strict`, regardless of this setting."
+    ),
 )
 
 

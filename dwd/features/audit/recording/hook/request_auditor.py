@@ -68,7 +68,7 @@ _WITH_SESSIONS = frozenset({Interface.CONSOLE, Interface.RUNBOOK})
 
 _FAILED_CLOSED = counter(
     "dwd.audit.failed_closed",
-    "Requests that were refused because their records could not be made durable",
+    "Requests rejected because their audit records could not be made durable",
     "{request}",
     labels=("door",),
     needed_by=Audience.ON_CALL,
@@ -100,14 +100,14 @@ class RequestAuditor:
                 return
         raise Busy(
             "audit.full",
-            "this request must be recorded, and the audit trail is short of space",
-            hint="try again later; operators see the cause in `dwctl audit status`",
+            "this request must be audited, but the audit log is low on space",
+            hint="retry later; operators can see the cause with `dwctl audit status`",
         )
 
     async def begin(self, request: Request) -> None:
         if self._in_vain[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
             request.refused = True
-            raise Busy("audit.too_many_refusals", "too many changes were refused just now", hint="wait a minute")
+            raise Busy("audit.too_many_refusals", "too many changes were rejected recently", hint="retry in a minute")
         await self._demand(request, Outcome.BEGUN)
         request.begun = True
 
@@ -164,8 +164,8 @@ class RequestAuditor:
             _FAILED_CLOSED.add(1, door=request.door.value)
         raise Unavailable(
             "audit.unavailable",
-            "this bucket is used only while the audit trail can record it, and the trail cannot now",
-            hint="try again; `dwctl doctor` tells what the trail lacks",
+            "access to this bucket must be audited, but the audit log is unavailable",
+            hint="retry later; run `dwctl doctor` to find the cause",
         )
 
     def _note_use(self, request: Request, use: tuple[str, str]) -> None:

@@ -67,8 +67,8 @@ class RegionAnchor:
         federation = self.view.federation()
         region = next((one for one in federation.others() if one.name == self.name), None) if federation else None
         if region is None:
-            message = f"this cluster knows no other region {self.name[:64]!r}"
-            raise InvalidArgument("audit.anchor_place", message, hint="`dwctl region list` shows them")
+            message = f"no other region is named {self.name[:64]!r}"
+            raise InvalidArgument("audit.anchor_place", message, hint="see `dwctl region list`")
         request = AnchorRoots(roots=tuple(map(to_json, roots)), restarts=self.restarts)
         return await self.links.ask(region, request, deadline=self.clock.monotonic() + CALL_SECONDS)
 
@@ -101,6 +101,6 @@ def _extended(held: AnchoredRoot, offered: list[Root]) -> AnchoredRoot:
 def _forked(number: int) -> Conflict:
     return Conflict(
         "audit.forked",
-        f"the trail does not continue root {number}, which the other region holds",
-        hint="it was rewritten, or has lost records; run `dwctl audit verify`",
+        f"the audit log does not extend root {number}, which the other region stores",
+        hint="the log was rewritten or has lost records; run `dwctl audit verify`",
     )

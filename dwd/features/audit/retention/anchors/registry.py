@@ -73,14 +73,16 @@ class Anchors:
         """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
         ANCHOR_NAME.check(name)
         if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
-            raise InvalidArgument("audit.anchor_place", "the place or the certificates of the anchor are too long")
+            raise InvalidArgument("audit.anchor_place", "the anchor's location or certificates are too long")
         names = [kept.name for kept in await self.rows()]
         if name in names:
-            raise AlreadyExists("audit.anchor_exists", f"there is an anchor {name} already", hint="choose another name")
+            raise AlreadyExists("audit.anchor_exists", f"anchor {name} already exists", hint="choose another name")
         if len(names) >= ANCHORS_MAX:
-            raise InvalidArgument("audit.anchors", f"there may be {ANCHORS_MAX} anchors", hint="remove one first")
+            raise InvalidArgument(
+                "audit.anchors", f"at most {ANCHORS_MAX} anchors are allowed", hint="remove one first"
+            )
         if (root := await self._reader.root_now()) is None:
-            raise Unavailable("audit.empty", "the trail has no record to anchor yet", hint="try again")
+            raise Unavailable("audit.empty", "the audit log has no records to anchor yet", hint="retry later")
         row = await self._deposit(
             name, replace(row, added_ms=self._clock.unix_ms(), restarts=self._restart.count()), root
         )
@@ -91,7 +93,7 @@ class Anchors:
         """Removes the anchor, but not the roots that it stores. Raises NotFound."""
         ANCHOR_NAME.check(name)
         if not await self._records.remove(name):
-            raise NotFound("audit.no_such_anchor", f"there is no anchor {name}", hint="see `dwctl audit status`")
+            raise NotFound("audit.no_such_anchor", f"anchor {name} not found", hint="see `dwctl audit status`")
 
     async def held(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yields as `Anchor.held` does. Raises Corrupt if the anchor has lost the newest root that it took."""
@@ -101,7 +103,7 @@ class Anchors:
                 newest = max(newest, number)
                 yield number, digest
         if newest < kept.value.anchored:
-            raise Corrupt("audit.anchor_lost", f"it took root {kept.value.anchored}, and does not hold it any more")
+            raise Corrupt("audit.anchor_lost", f"the anchor accepted root {kept.value.anchored} but no longer has it")
 
     def behind(self) -> list[tuple[float, dict[str, str]]]:
         """Returns the readings of ANCHOR_BEHIND, from memory."""
@@ -123,13 +125,13 @@ class Anchors:
         row, anchor = kept.value, self._opened(kept.name, kept.value)
         if (years := self._years()) > row.years:
             row = replace(row, years=years, relock_at=())
-        begun, failure = row.relock_at, f"the locks of its roots are not extended to {row.years} years yet"
+        begun, failure = row.relock_at, f"the locks on its roots have not been extended to {row.years} years yet"
         try:
             async with asyncio.timeout(CALL_SECONDS):
                 while row.relock_at is not None and isinstance(anchor, RemoteAnchor):
                     row = replace(row, relock_at=await anchor.relock(row.years, row.relock_at), error="")
         except TimeoutError:
-            row = replace(row, error=f"{failure}: it does not answer in time" if row.relock_at == begun else "")
+            row = replace(row, error=f"{failure}: the request timed out" if row.relock_at == begun else "")
         except InvariantViolation:
             raise
         except DwError as error:
@@ -166,5 +168,5 @@ class Anchors:
             async with asyncio.timeout(CALL_SECONDS):
                 await self._opened(name, row).deposit(root)
         except TimeoutError:
-            raise DeadlineExceeded("audit.anchor_silent", f"it did not answer within {CALL_SECONDS:g} s") from None
+            raise DeadlineExceeded("audit.anchor_silent", f"no response within {CALL_SECONDS:g} s") from None
         return replace(row, anchored=root.number, anchored_ms=self._clock.unix_ms(), error="")

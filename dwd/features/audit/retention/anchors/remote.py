@@ -37,8 +37,8 @@ class RemoteAnchor:
     async def deposit(self, root: Root) -> None:
         bucket, folder = await self._open()
         if not await bucket.has_object_lock():
-            hint = "use a bucket that was made with object lock"
-            raise InvalidArgument("audit.anchor_without_lock", f"{self.place} cannot lock its objects", hint=hint)
+            hint = "use a bucket that was created with object lock enabled"
+            raise InvalidArgument("audit.anchor_without_lock", f"{self.place} does not support object lock", hint=hint)
         key = f"{folder}{file_stem(root)}.json"
         await bucket.put(key, GivenBody(root_line(root).encode()))
         await bucket.retain(key, self.locked_until())
@@ -67,7 +67,9 @@ class RemoteAnchor:
         remote, _, rest = self.place.partition("/")
         bucket, _, prefix = rest.partition("/")
         if not bucket:
-            raise InvalidArgument("audit.anchor_place", "name a bucket too", hint="write REMOTE/BUCKET[/PREFIX]")
+            raise InvalidArgument(
+                "audit.anchor_place", "the anchor location must include a bucket", hint="write REMOTE/BUCKET[/PREFIX]"
+            )
         return await self.remotes.bucket(
             remote, bucket
         ), f"{prefix.strip('/')}/{log_name(self.cluster, self.restarts)}/".lstrip("/")

@@ -55,7 +55,7 @@ class TimestampAnchor:
         headers, answer = {"Content-Type": "application/timestamp-query"}, b""
         async with posted(self.url, request, headers=headers, reach=REACH, seconds=CALL_SECONDS) as response:
             if response.status != 200:
-                raise Unavailable("audit.stamp_refused", f"the authority answered with the status {response.status}")
+                raise Unavailable("audit.stamp_refused", f"the timestamp authority returned {response.status}")
             while len(answer) <= ANSWER_BYTES_MAX and (more := await response.content.read(ANSWER_BYTES_MAX)):
                 answer += more
         return answer
@@ -68,16 +68,18 @@ def _check_url(text: str) -> None:
             return
     except ValueError:
         pass
-    hint = "write it like http://tsa.example.com/tsr, without a user or a password"
-    raise InvalidArgument("audit.anchor_place", "that is no URL of a time-stamping authority", hint=hint)
+    hint = "use the form http://tsa.example.com/tsr, without a user name or password"
+    raise InvalidArgument("audit.anchor_place", "invalid timestamp authority URL", hint=hint)
 
 
 def _certificates(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
-        hint = "give the PEM file of its root certificate with --ca"
-        raise InvalidArgument("audit.anchor_authority", "the authority's certificate is missing", hint=hint) from None
+        hint = "pass the PEM file of its root certificate with --ca"
+        raise InvalidArgument(
+            "audit.anchor_authority", "the timestamp authority's certificate is missing", hint=hint
+        ) from None
 
 
 def _request(root: Root) -> tuple[bytes, int | None]:
@@ -93,7 +95,7 @@ def _require_stamp(answer: bytes, digest: bytes, trusted: list[x509.Certificate]
     try:
         VerifierBuilder(roots=trusted, nonce=nonce).build().verify(decode_timestamp_response(answer), digest)
     except (VerificationError, ValueError) as error:
-        message = f"the time stamp is not valid: {str(error)[:200]}"
+        message = f"invalid timestamp: {str(error)[:200]}"
         raise Corrupt(
-            "audit.stamp_invalid", message, hint="check the URL and the certificate given with --ca"
+            "audit.stamp_invalid", message, hint="check the URL and the certificate passed with --ca"
         ) from None

@@ -36,18 +36,18 @@ def body(_: Sink, records: Sequence[Record], cluster: str) -> bytes:
 
 def receipt(status: int, answer: bytes, count: int) -> Receipt:
     if status != 200:
-        return Receipt(taken=0, failure=f"it answered {status}", blames_event=status == 413)
+        return Receipt(taken=0, failure=f"the server returned {status}", blames_event=status == 413)
     items = json_object(answer).get("items")
     if not isinstance(items, list) or len(items) != count:
-        return Receipt(taken=0, failure="it answered 200, and not as Elasticsearch does")
+        return Receipt(taken=0, failure="the server returned 200, but not a valid Elasticsearch response")
     for taken, item in enumerate(items):
         match item:
             case {"create": {"failure_store": "used"}}:  # the status is 201, but no search finds the event
-                return Receipt(taken=taken, failure="it put an event into its failure store", blames_event=True)
+                return Receipt(taken=taken, failure="the server put an event in its failure store", blames_event=True)
             case {"create": {"status": int(said)}} if said in _HAS_IT:
                 continue
             case {"create": {"status": int(said), "error": {"type": str(why)}}} if re.fullmatch("[a-z_]{1,64}", why):
-                return Receipt(taken=taken, failure=f"it refused an event: {why}", blames_event=said == 400)
+                return Receipt(taken=taken, failure=f"the server rejected an event: {why}", blames_event=said == 400)
             case _:
-                return Receipt(taken=taken, failure="it did not say that it took an event")
+                return Receipt(taken=taken, failure="the server did not acknowledge an event")
     return Receipt(taken=count)

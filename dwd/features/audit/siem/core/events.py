@@ -65,7 +65,7 @@ def ecs_event(record: Record, cluster: str) -> dict[str, Any]:
 def shortened(record: Record) -> Record:
     """Returns what is sent in the place of a record that a sink objects to. It still has the number and the hash."""
     act = record.act
-    detail = "the sink refused the whole record; it is in the audit trail"
+    detail = "the sink rejected the full record; see the audit log"
     brief = AuditEvent(at_ms=act.at_ms, kind=act.kind, outcome=act.outcome, action=act.action[:64], detail=detail)
     return replace(record, body=encode_event(brief))
 

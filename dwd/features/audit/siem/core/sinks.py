@@ -87,33 +87,43 @@ def parse_kind(text: str) -> SinkKind:
     try:
         return SinkKind(text)
     except ValueError:
-        raise bad_sink("that is not a kind of sink", f"the kinds are {', '.join(SinkKind)}") from None
+        raise bad_sink("unknown sink kind", f"use one of: {', '.join(SinkKind)}") from None
 
 
 def checked(sink: Sink, secret: str) -> Sink:
     """Returns the sink as it is kept. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(sink.name):
-            raise bad_sink("that is not a name for a sink", f"a name has {rule.allowed}")
+            raise bad_sink("invalid sink name", f"use {rule.allowed}")
     if len(sink.networks) > NETWORKS_MAX or max(len(sink.authority), len(secret)) > PEM_BYTES_MAX:
-        raise bad_sink("that is too much", f"give {NETWORKS_MAX} networks and files of {PEM_BYTES_MAX} bytes at most")
+        raise bad_sink(
+            "too many networks, or a file is too large",
+            f"specify at most {NETWORKS_MAX} networks, and files of at most {PEM_BYTES_MAX} bytes",
+        )
     try:
         networks = tuple(dict.fromkeys(str(ip_network(text)) for text in sink.networks))
     except ValueError:
-        raise bad_sink("that is not a network", "write it like 10.1.0.0/16, or give one address") from None
+        raise bad_sink("invalid network", "specify a CIDR such as 10.1.0.0/16, or a single address") from None
     endpoint = _endpoint(sink)
     if endpoint.startswith("http://") and not networks:
-        raise bad_sink("without TLS a sink must stay in a network that you name", "use https, or --allow-network CIDR")
+        raise bad_sink(
+            "a sink without TLS must be restricted to an allowed network", "use https, or pass --allow-network CIDR"
+        )
     if sink.kind not in OVER_SYSLOG and not (secret.strip() and re.fullmatch(r"[ -~]{1,512}", secret)):
-        wanted = "the token of its collector" if sink.kind is SinkKind.SPLUNK else "an API key, or a user's password"
-        raise bad_sink(f"{sink.kind} needs {wanted}", "--secret-file FILE gives it, and - stands for standard input")
+        wanted = "a collector token" if sink.kind is SinkKind.SPLUNK else "an API key or a user's password"
+        raise bad_sink(f"{sink.kind} requires {wanted}", "pass it with --secret-file FILE (- reads standard input)")
     if sink.user and (sink.kind is not SinkKind.ELASTIC or re.fullmatch(r"[!-9;-~]{1,128}", sink.user) is None):
-        raise bad_sink("only Elastic takes a user, whose name has no space and no colon", "leave out --user")
+        raise bad_sink(
+            "a user applies only to Elastic, and its name cannot contain spaces or colons", "correct or omit --user"
+        )
     if sink.index and (sink.kind in OVER_SYSLOG or re.fullmatch(r"[a-z0-9][a-z0-9._-]{0,99}", sink.index) is None):
-        raise bad_sink("only Splunk and Elastic take an index", "its name has a-z, 0-9, dots, dashes and underscores")
+        raise bad_sink(
+            "invalid index, or the sink is not Splunk or Elastic",
+            "use only a-z, 0-9, dots, dashes and underscores, or omit the index",
+        )
     if sink.message_bytes_max and (sink.kind not in OVER_SYSLOG or sink.message_bytes_max < MESSAGE_BYTES_MIN):
-        message = f"only syslog and cef take a message size, of {MESSAGE_BYTES_MIN} bytes or more"
-        raise bad_sink(message, "correct --max-message-bytes, or leave it out")
+        message = f"a message size applies only to syslog and cef, and must be at least {MESSAGE_BYTES_MIN} bytes"
+        raise bad_sink(message, "correct or omit --max-message-bytes")
     index = sink.index or (ELASTIC_INDEX if sink.kind is SinkKind.ELASTIC else "")
     return replace(sink, endpoint=endpoint, networks=networks, index=index)
 
@@ -132,7 +142,7 @@ def _endpoint(sink: Sink) -> str:
     schemes = ("tls",) if sink.kind in OVER_SYSLOG else ("https", "http")
     found, usual = _ENDPOINT.fullmatch(sink.endpoint.lower()), _PORTS[sink.kind]
     if found is None or found[1] not in schemes or int(found[3] or usual) > 65_535:
-        hint = f"write it like {schemes[0]}://siem.example.com:{usual}, without a user or a path"
+        hint = f"use the form {schemes[0]}://siem.example.com:{usual}, without a user name or path"
         raise bad_sink("the address is missing or malformed", hint)
     port = found[3] or (443 if found[1] == "https" else usual)
     return f"{found[1]}://{found[2]}:{port}"

@@ -17,10 +17,10 @@ _TAKEN = (0, 24, 25)
 _OF_EVENT = (6, 12, 13, 15)
 _MEANINGS = {
     1: "the token is disabled",
-    4: "the token is wrong",
-    7: "the index is wrong",
-    9: "it is busy",
-    10: "the token demands indexer acknowledgement; use one without",
+    4: "the token is invalid",
+    7: "the index is invalid",
+    9: "the server is busy",
+    10: "the token requires indexer acknowledgment; use a token without it",
 }
 
 
@@ -45,11 +45,11 @@ def receipt(status: int, answer: bytes, count: int) -> Receipt:
     said = json_object(answer)
     code, number = said.get("code"), said.get("invalid-event-number")
     if type(code) is not int:
-        failure = f"it answered {status}, and not as a collector does"
+        failure = f"the server returned {status}, but not a valid collector response"
         return Receipt(taken=0, failure=failure, blames_event=status == 413)
     if status == 200 and code in _TAKEN:
         return Receipt(taken=count)
     # Collectors count the event at which they stopped from 0 or from 1. To send one twice is the lesser harm.
     taken = number - 1 if type(number) is int and 0 < number <= count else 0
-    failure = f"it answered {status}: {_MEANINGS.get(code, f'code {code % 1000}')}"
+    failure = f"the server returned {status}: {_MEANINGS.get(code, f'code {code % 1000}')}"
     return Receipt(taken=taken, failure=failure, blames_event=status == 413 or code in _OF_EVENT)

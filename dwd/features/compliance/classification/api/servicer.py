@@ -89,7 +89,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             case "hold":
                 return class_changes(await self._place(classifier, request.hold, context))
             case _:
-                raise InvalidArgument("classification.no_change", "no change is named", hint="name one of the three")
+                raise InvalidArgument(
+                    "classification.no_change", "no change specified", hint="set one of classify, retain or hold"
+                )
 
     async def ListClassProposals(
         self, request: pb.ListClassProposalsRequest, context: Context
@@ -181,8 +183,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         kept = [view.replication(one.bucket) for one in changes if one.after.keeps]
         names = [peer.name for peer in federation.peers() if any(one.holds(peer) for one in kept)]
         warning = (
-            f"the data can still be deleted in {first_few(names)} until this change arrives there, and a region that "
-            "is cut off gets it only when it is back; check with `dwctl compliance classes` in each region"
+            f"the data can still be deleted in {first_few(names)} until this change is replicated there, and "
+            "a partitioned region receives it only after it reconnects; check with `dwctl compliance classes` "
+            "in each region"
         )
         return [warning] if names else []
 
@@ -233,7 +236,7 @@ def selector_of(label: pb.ClassLabel) -> Selector:
     """Raises InvalidArgument."""
     name, equals, value = label.tag.partition("=")
     if label.tag and not equals:
-        raise InvalidArgument("classification.tag", "the tag has no value", hint="write it like --tag kind=chart")
+        raise InvalidArgument("classification.tag", "the tag has no value", hint="use the form --tag kind=chart")
     return Selector(prefix=label.prefix, tag=(name, value) if equals else None)
 
 

@@ -13,7 +13,7 @@ PIECE_BYTES = 32 * KIB
 """One search holds the interpreter's lock, so it gets no more than this."""
 
 if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
-    raise InvariantViolation("the edge of a part must hold a card number and what stands around it")
+    raise InvariantViolation("the edge of a part must fit a card number and its surrounding bytes")
 
 
 class CardScanner:

@@ -32,10 +32,10 @@ class Selector:
         if self.prefix:
             KEY.check(self.prefix)
         if self.tag and not (self.tag[0] and max(map(len, self.tag)) <= TAG_CHARACTERS_MAX):
-            message = f"a tag has a name, and name and value have at most {TAG_CHARACTERS_MAX} characters"
-            raise InvalidArgument("classification.tag", message, hint="write it like --tag kind=chart")
+            message = f"a tag requires a name, and its name and value must have at most {TAG_CHARACTERS_MAX} characters"
+            raise InvalidArgument("classification.tag", message, hint="use the form --tag kind=chart")
         if any(mask_card_numbers(text) != text for text in (self.prefix, *(self.tag or ()))):
-            message = "a label is no secret, so it cannot hold a card number"
+            message = "labels are not secret and must not contain a card number"
             raise InvalidArgument("classification.label", message, hint="choose a shorter prefix")
 
     def selects(self, label: Label) -> bool:
@@ -53,21 +53,21 @@ def labelled(old: Classification, at: Selector, data_class: DataClass | None, *,
     given = () if data_class is None else (Label(data_class=data_class, prefix=at.prefix, tag=at.tag),)
     labels = tuple(sorted({*stay, *given}, key=lambda one: (one.prefix, one.tag or (), one.data_class)))
     if len(labels) > max(LABELS_MAX, len(old.labels)):  # a merge of regions may have left more
-        message = f"a bucket has at most {LABELS_MAX} labels"
+        message = f"a bucket can have at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
     before, after = old.of(at.prefix, tags), new.of(at.prefix, tags)
     if hold := old.hold_on(before - after):
         raise SafetyRefused(
             "classification.held",
-            f"these objects would lose the class {hold.data_class}, which is on the legal hold {hold.name}",
-            hint=f"first say `dwctl compliance hold release {hold.name}`",
+            f"these objects would lose the class {hold.data_class}, which is under legal hold {hold.name}",
+            hint=f"run `dwctl compliance hold release {hold.name}` first",
         )
     if not lower and (lowers(before, after) or old.kept_until(before, 0) > old.kept_until(after, 0)):
         raise SafetyRefused(
             "classification.lowering",
-            f"these objects would lose the class {' and '.join(sorted(before - after))}, and what it asks for",
-            hint="an admin can do that with --lower and --reason",
+            f"these objects would lose the class {' and '.join(sorted(before - after))} and its protections",
+            hint="as an admin, pass --lower and --reason",
         )
     present = new.possible()
     return replace(new, retentions=tuple(one for one in old.retentions if one.data_class in present))
@@ -102,7 +102,9 @@ def with_hold(old: Classification, hold: Hold) -> Classification:
     if any((one.name, one.data_class) == (hold.name, hold.data_class) for one in old.holds):
         return old
     if len(old.holds) >= HOLDS_MAX:
-        raise InvalidArgument("classification.too_many", f"a bucket has at most {HOLDS_MAX} holds", hint="release one")
+        raise InvalidArgument(
+            "classification.too_many", f"a bucket can have at most {HOLDS_MAX} legal holds", hint="release a hold first"
+        )
     return replace(old, holds=(*old.holds, hold))
 
 
@@ -130,16 +132,16 @@ def check_reason(reason: str) -> str:
 def check_hold_name(name: str) -> str:
     """Raises InvalidArgument classification.hold_name."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", name):
-        message = "the name of a hold has up to 64 letters, digits, dots, hyphens and underscores"
-        raise InvalidArgument("classification.hold_name", message, hint="name it after its case, like case-2031")
+        message = "a hold name must have 1 to 64 letters, digits, dots, hyphens and underscores"
+        raise InvalidArgument("classification.hold_name", message, hint="use the case name, such as case-2031")
     return name
 
 
 def check_retention(seconds: int) -> int:
     """Raises InvalidArgument classification.retention."""
     if seconds > RETENTION_YEARS_MAX * 366 * DAY_SECONDS:
-        message = f"a retention lasts at most {RETENTION_YEARS_MAX} years"
-        raise InvalidArgument("classification.retention", message, hint="a legal hold has no end")
+        message = f"the retention period must be at most {RETENTION_YEARS_MAX} years"
+        raise InvalidArgument("classification.retention", message, hint="use a legal hold to keep data indefinitely")
     return seconds
 
 

@@ -45,8 +45,10 @@ class Disposal:
 def read_disposal(arguments: Mapping[str, str]) -> Disposal:
     """Raises InvalidArgument."""
     if unknown := set(arguments) - _ARGUMENTS:
-        message = f"{KIND} takes no {', '.join(sorted(unknown))[:80]}"
-        raise InvalidArgument("disposal.arguments", message, hint=f"it takes {', '.join(sorted(_ARGUMENTS))}")
+        message = f"unknown arguments for {KIND}: {', '.join(sorted(unknown))[:80]}"
+        raise InvalidArgument(
+            "disposal.arguments", message, hint=f"valid arguments are {', '.join(sorted(_ARGUMENTS))}"
+        )
     bucket, prefix = arguments.get("bucket", ""), Selector(prefix=arguments.get("prefix", "")).prefix
     BUCKET_NAME.check(bucket)
     return Disposal(

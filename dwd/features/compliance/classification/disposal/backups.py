@@ -23,10 +23,10 @@ async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str
             which = f"backup {last.backup}" if first is last else f"its backups from {first.backup} to {last.backup}"
             until = f"until a prune removes {which} (as of {format_instant(stamp_ms(last.cut))})"
         else:
-            until = "in its archive of changes or in backups unknown here, until a prune removes them"
+            until = "in its change archive or in backups unknown to this cluster, until a prune removes them"
         keeping = [f"Policy {name} {_keeps(one.retention)}." for name, one in every if _saves(one, repo.name, place)]
-        rules = " ".join(keeping) or "No policy sets an end to that."
-        sentences.append(f"Repository {repo.name} was not touched, and may hold the data {until}. {rules}")
+        rules = " ".join(keeping) or "No backup policy limits how long it is kept."
+        sentences.append(f"Repository {repo.name} was not modified and may contain the data {until}. {rules}")
     return sentences
 
 
@@ -38,7 +38,7 @@ def _saves(policy: Policy, repo: str, place: Scope) -> bool:
 
 def _keeps(retention: Retention) -> str:
     if retention.keeps_all:
-        return "keeps its backups for ever"
+        return "keeps its backups indefinitely"
     counts = {
         "latest": retention.last,
         "daily": retention.daily,
@@ -48,5 +48,5 @@ def _keeps(retention: Retention) -> str:
     }
     kept = [counted(count, f"{name} backup") for name, count in counts.items() if count]
     if retention.point_in_time_days:
-        kept.append(f"every change of {counted(retention.point_in_time_days, 'day')}")
+        kept.append(f"all changes for {counted(retention.point_in_time_days, 'day')}")
     return f"keeps {', '.join(kept)}"

@@ -81,7 +81,7 @@ class Certificates:
     async def require(self, job: str) -> Certificate:
         """Raises NotFound disposal.no_certificate."""
         if (kept := await self._records.find(job[:32])) is None:
-            message = f"job {job[:32]!r} has no certificate of disposal"
+            message = f"job {job[:32]!r} has no disposal certificate"
             raise NotFound("disposal.no_certificate", message, hint="see `dwctl compliance certificate list`")
         return kept.value
 

@@ -65,7 +65,7 @@ async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRew
                     after = last.name
                 last, tries = bundle, tries + 1 if bundle == last else 0
                 if tries >= TRIES_MAX:
-                    raise Busy("disposal.bundle_stays", f"shard {group} refuses the rewrite of a bundle")
+                    raise Busy("disposal.bundle_stays", f"shard {group} rejected the rewrite of a bundle")
                 await rewriter.rewrite(group, bucket, bundle)
                 await job.report()
 
@@ -74,7 +74,7 @@ async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[st
     """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
     for group in shards_of(listing, owners):
         while (await listing.meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
-            await job.report(blocker=f"shard {group} is still taking large objects apart")
+            await job.report(blocker=f"shard {group} to release the blocks of large objects")
             await job.wait(LOOK_SECONDS)
 
 
@@ -83,15 +83,13 @@ async def wait_for_collector(job: RunningJob, listing: Listing, owners: Sequence
     waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
     for group in shards_of(listing, owners):
         while (await listing.meta.read_group(group, waiting, deadline=listing.soon())).rows:
-            await job.report(blocker=f"blocks of shard {group} await the collector, which needs all their devices")
+            await job.report(blocker=f"garbage collection in shard {group}, which needs all devices of the blocks")
             await job.wait(LOOK_SECONDS)
 
 
 async def outwait_copies(job: RunningJob) -> None:
     """Waits until whoever read a block before it was collected can write no fragment of it any more."""
-    why = (
-        f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds must pass, so that no repair under way can write the deleted data again"
-    )
+    why = f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds to pass, so that no running repair can rewrite the deleted data"
     for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):
         await job.report(blocker=why)
         await job.wait(REPORT_SECONDS)
@@ -124,10 +122,10 @@ async def purge_devices(
                 unable.add(device)
                 del waiting[device]
             else:
-                waiting[device] = "does not answer"
+                waiting[device] = "to respond"
             return
         if left:
-            waiting[device] = f"has {counted(left, 'volume')} left to search and compact"
+            waiting[device] = f"to search and compact {counted(left, 'remaining volume')}"
         else:
             del waiting[device]
 

@@ -134,8 +134,8 @@ class Stock:
     def covers(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
         """Returns whether it is among what the job is about, kept or not. Raises Conflict disposal.reclassified."""
         if self.classes() != inventory.classes:
-            message = f"the labels, retentions or holds of bucket {row.bucket} changed while the job ran"
-            raise Conflict("disposal.reclassified", message, hint="start the job again for what is left")
+            message = f"the labels, retentions or holds of bucket {row.bucket} changed while the job was running"
+            raise Conflict("disposal.reclassified", message, hint="run the job again for the remaining data")
         written = row.modified if isinstance(row, ObjectRow) else row.initiated
         if written > inventory.until:
             return False
@@ -171,7 +171,7 @@ class Stock:
         named = can_rewrite(self._listing, owners)
         names = sorted(await find_names(self._listing, owners, sorted(found.contents))) if named else []
         if named and len(names) < len(found.contents):
-            raise Busy("disposal.blocks_moved", "blocks were replaced or deleted while they were being noted")
+            raise Busy("disposal.blocks_moved", "blocks were replaced or deleted during the inventory")
         lenders = sorted({*inventory.lenders, *found.owners} - {self._listing.spec.bucket})
         records, digest = inventory.records, inventory.digest
         for at in range(0, max(len(blocks), len(names)), BLOCKS_A_RECORD):

@@ -76,18 +76,20 @@ class DisposalKind:
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"delete for good {disposal.words}, with all its versions and open uploads",
+                f"permanently delete {disposal.words}, including all versions and incomplete uploads",
                 *(
-                    ("older versions of those keys go too, unless they have another class as strict",)
+                    ("also delete older versions of those keys, unless they have another equally strict class",)
                     if by_tags
                     else ()
                 ),
-                "what a lock or a retention keeps stays, and so does what is written after the job has begun",
-                "rewrite the bucket's bundles that hold deleted bytes, and wait until the blocks are collected",
-                "if it lay in blocks, wait three minutes, so that no repair under way can write it again",
-                "have every device read all its volumes and compact those with such bytes, then sign a certificate",
+                "keep data that is under a lock or retention, and data written after the job starts",
+                "rewrite the bucket's bundles that contain deleted data, and wait for garbage collection of the blocks",
+                "if the data was stored in blocks, wait three minutes so that no running repair can rewrite it",
+                "scan all volumes on every device, compact those that contain deleted data, then sign a certificate",
             ),
-            warnings=("the bucket's other regions delete it too",) if listing.meta.view.federation() else (),
+            warnings=("the data is also deleted in the bucket's other regions",)
+            if listing.meta.view.federation()
+            else (),
             unit="versions",
             details=str(bucket.created).encode(),
         )
@@ -131,8 +133,12 @@ class DisposalKind:
             inventory, more = await stock.add(inventory, page), page.more
             await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
         if not inventory.versions:
-            kept = f"all of it is kept ({counted(inventory.kept, 'version')})" if inventory.kept else "there is none"
-            message = f"nothing can be disposed of among {disposal.words}: {kept}"
+            kept = (
+                f"all of it must be retained ({counted(inventory.kept, 'version')})"
+                if inventory.kept
+                else "no matching objects exist"
+            )
+            message = f"cannot dispose of {disposal.words}: {kept}"
             raise Conflict("disposal.nothing", message, hint="see `dwctl compliance classes`")
         await stock.keep(inventory)
 
@@ -151,11 +157,18 @@ class DisposalKind:
             rows = await stock.covered(inventory, page)
             key, version, more, left = page.key, page.version, page.more, left + len(rows)
             if left > inventory.kept or any(stock.takes(inventory, row) for row in rows):
-                message = "versions of the inventory are still there, because they were locked meanwhile"
-                raise Conflict("disposal.incomplete", message, hint="start the job again for what can go")
+                message = (
+                    "some versions in the inventory were not deleted because they were locked while the job was running"
+                )
+                raise Conflict(
+                    "disposal.incomplete", message, hint="run the job again for the data that can be deleted"
+                )
             if any(await converted(stock.lists(row) and not stock.covers(inventory, row) for row in page.rows)):
-                message = "versions of the inventory are still there, because their tags were changed meanwhile"
-                raise Conflict("disposal.incomplete", message, hint="tag them again, and start the job again")
+                message = (
+                    "some versions in the inventory were not deleted because their tags changed while the job was "
+                    "running"
+                )
+                raise Conflict("disposal.incomplete", message, hint="tag them again, then rerun the job")
 
     async def _mark(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
         """Puts a delete marker on each key whose current version goes, and would uncover one that stays."""
@@ -229,7 +242,7 @@ class DisposalKind:
             inventory=inventory.digest.hex(),
             complete=proof.is_complete(inventory, traces) and not restores,
             proven=tuple(proof.proven(inventory, traces)),
-            remains=(*(f"The restore {one} may have brought versions back." for one in restores), *remains),
+            remains=(*(f"Restore {one} may have brought versions back." for one in restores), *remains),
         )
         await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
         await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
@@ -271,8 +284,8 @@ class DisposalKind:
 def require_no_hold(disposal: Disposal, classification: Classification) -> None:
     """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
     if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
-        message = f"{disposal.words} is on the legal hold {hold.name}"
-        raise SafetyRefused("disposal.held", message, hint=f"first say `dwctl compliance hold release {hold.name}`")
+        message = f"{disposal.words} is under legal hold {hold.name}"
+        raise SafetyRefused("disposal.held", message, hint=f"run `dwctl compliance hold release {hold.name}` first")
 
 
 async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
@@ -291,8 +304,8 @@ async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, unti
 
 async def _taken(stock: Stock) -> Inventory:
     if (inventory := await stock.find()) is None:
-        message = "an earlier runner gave the job up, and removed its inventory"
-        raise Conflict("disposal.incomplete", message, hint="start the job again for what is left")
+        message = "an earlier runner aborted the job and removed its inventory"
+        raise Conflict("disposal.incomplete", message, hint="run the job again for the remaining data")
     return inventory
 
 

@@ -66,18 +66,18 @@ async def find_traces(
 
 
 def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
-    yield f"The shards no longer list the {counted(inventory.versions, 'version')} of the inventory."
-    yield "The collector has deleted every block that the shards gave up, on all devices that are not lost."
+    yield f"The shards no longer list the {counted(inventory.versions, 'version')} in the inventory."
+    yield "Garbage collection deleted every block that the shards released, on all devices that are not lost."
     if gone := inventory.blocks - traces.shared:
         answered = counted(traces.devices - len(traces.silent), "device")
-        found = counted(traces.fragments, "fragment") if traces.fragments else "no fragment"
-        yield f"Asked for {counted(gone, 'block')} by name, {answered} had {found}."
+        found = counted(traces.fragments, "fragment") if traces.fragments else "no fragments"
+        yield f"A lookup of {counted(gone, 'block')} by ID on {answered} found {found}."
     if inventory.bundles_rewritten:
-        yield "Every bundle of small objects that held deleted bytes of the bucket was rewritten without them."
+        yield "Every small-object bundle that contained deleted data from the bucket was rewritten without that data."
     if purged := traces.devices - len(traces.silent | traces.unpurged):
         yield (
-            f"On {counted(purged, 'device')}, every volume was searched for deleted fragments of the bucket, and those "
-            "that held any were compacted and removed."
+            f"On {counted(purged, 'device')}, every volume was searched for deleted fragments of the bucket, "
+            "and volumes that contained any were compacted and removed."
         )
 
 
@@ -85,62 +85,73 @@ def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], r
     yield from _versions_left(inventory)
     yield from _bytes_left(inventory, traces)
     if inventory.sampled:
-        yield f"The devices were asked for the first {inventory.blocks:,} blocks only."
+        yield f"Only the first {inventory.blocks:,} blocks were looked up on the devices."
     if traces.archived:
-        yield "A backup follows this bucket's changes, and its history may hold the data until it is archived."
+        yield (
+            "A backup tracks this bucket's changes, and the change history may contain the data until it is archived."
+        )
     yield from backups
     if regions:
         yield (
-            f"These regions may have copies until they have applied the deletion: {first_few(regions)}. They were not "
-            "asked, and their volumes keep the bytes until they are compacted, for which there is no date."
+            f"These regions may have copies until they apply the deletion: {first_few(regions)}. They were "
+            "not checked, and their volumes keep the data until compaction, which has no fixed date."
         )
     if inventory.inline:
         yield (
-            f"The bytes of {counted(inventory.inline, 'small version')} stood in the metadata. Its log and its free "
-            "pages may hold them until they are reused, for which there is no date."
+            f"The data of {counted(inventory.inline, 'small version')} was stored in the metadata. The "
+            "metadata log and free pages may contain it until they are reused, which has no fixed date."
         )
-    yield "Keys, tags and headers are not erased from the metadata's log and free pages, nor from audit records."
+    yield "Keys, tags and headers are not erased from the metadata log, free metadata pages or audit records."
     yield (
-        "The space is freed, not overwritten, so this is no sanitising of media. "
-        f"Of {counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
+        "The space is freed but not overwritten, so this is not media sanitization. Of "
+        f"{counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
     )
-    yield "Disks that have left the cluster were not searched."
-    yield "Copies that clients, mirrors or copy jobs have made are not known here."
+    yield "Disks that were removed from the cluster were not searched."
+    yield "Copies created by clients, mirrors or copy jobs are not tracked."
 
 
 def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
     if traces.shared:
         yield (
-            f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
-            "a bundle of small objects or the history of a backup refers to them."
+            f"The devices still store {counted(traces.shared, 'block')} with data from these versions, "
+            "because a copy, a small-object bundle or a backup's change history references them."
         )
     elif inventory.copied:
-        yield f"The bytes remain in {counted(inventory.copied, 'place')} that a copy or the history of a backup uses."
+        yield (
+            f"The data remains in {counted(inventory.copied, 'location')} used by a copy or a backup's change history."
+        )
     if traces.with_orphans:
         yield (
-            "These devices hold fragments of the bucket that an interrupted write left. They may contain the data "
-            f"until the orphan sweep and compaction remove them: {first_few(map(hex_id, sorted(traces.with_orphans)))}."
+            "These devices store fragments of the bucket left by an interrupted write. They may contain the "
+            "data until the orphan sweep and compaction remove them: "
+            f"{first_few(map(hex_id, sorted(traces.with_orphans)))}."
         )
     if not inventory.bundles_rewritten:
-        yield "Bundles of small objects were not rewritten, because the upgrade to dwd 1.2 was not finalized."
+        yield "Small-object bundles were not rewritten, because the upgrade to dwd 1.2 was not finalized."
     if traces.unpurged:
         names = first_few(map(hex_id, sorted(traces.unpurged)))
-        yield f"These devices could not compact their volumes, which may hold the deleted bytes: {names}."
+        yield f"These devices could not compact their volumes, which may contain the deleted data: {names}."
     if inventory.remote:
-        yield f"A remote tier stored {counted(inventory.remote, 'block')}. Its disks cannot be searched from here."
+        yield f"A remote tier stored {counted(inventory.remote, 'block')}. This cluster cannot search its disks."
     if traces.fragments:
-        yield f"The devices hold {counted(traces.fragments, 'stray fragment')} until the orphan sweep comes by."
+        yield f"The devices store {counted(traces.fragments, 'stray fragment')} until the next orphan sweep."
     if traces.silent:
-        yield f"These devices did not answer, and may hold fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
+        yield (
+            f"These devices did not respond and may store fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
+        )
 
 
 def _versions_left(inventory: Inventory) -> Iterator[str]:
     if inventory.kept:
-        yield f"A lock, a retention or a hold keeps {counted(inventory.kept, 'other version')} of this selection."
+        yield (
+            f"A lock, retention period or legal hold protects {counted(inventory.kept, 'other version')} in this "
+            "selection."
+        )
     if inventory.stricter:
-        yield f"Another class that is as strict keeps {counted(inventory.stricter, 'older version')} of these keys."
+        yield f"Another equally strict class protects {counted(inventory.stricter, 'older version')} of these keys."
     if inventory.unnoted:
         yield (
-            f"Only the first {inventory.noted:,} versions were followed by name. Of the other keys, older versions "
-            "without the class stay, and so may a version whose tags changed meanwhile."
+            f"Only the first {inventory.noted:,} versions were tracked individually. For the other keys, "
+            "older versions without the class remain, and a version whose tags changed during the job may "
+            "also remain."
         )

@@ -71,8 +71,8 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         if not (scopes := _chosen(await self._enabled(), request)):
-            hint = "`dwctl compliance enable` enables one"
-            raise NotFound("compliance.not_enabled", "no framework that fits is enabled: nothing to test", hint=hint)
+            hint = "enable one with `dwctl compliance enable`"
+            raise NotFound("compliance.not_enabled", "nothing to test: no matching framework is enabled", hint=hint)
         statuses = [await self._assessor.assess(scope, test=True) for scope in scopes]
         return _status(one for status in statuses for one in status.standings)
 
@@ -221,7 +221,10 @@ async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str)
     """Raises NotFound, Busy, and Conflict while some node would not enforce it."""
     await _require_bucket(context, scope)
     if not context.meta.has_trail():
-        message, hint = "some node runs a daemon that enforces no framework", "`dwctl node list` shows the versions"
+        message, hint = (
+            "at least one node runs a release that cannot enforce frameworks",
+            "run `dwctl node list` to see the versions",
+        )
         raise Conflict("meta.version_needed", message, hint=hint)
     await compliance_context(context).watch.seal()
     reason = reason or f"enable {title_of(scope)}"
@@ -243,8 +246,8 @@ async def disable(context: FeatureContext, scope: Scope, *, by: str, reason: str
 def _switching_on(scope: Scope, snapshot: Snapshot) -> Plan:
     texts = snapshot.texts()
     if len({*Switches(texts).scopes, scope}) > SCOPES_MAX:
-        message = f"frameworks are enabled in {SCOPES_MAX} places"
-        raise Busy("compliance.scopes", message, hint="enable it for the cluster: leave --bucket out")
+        message = f"frameworks can be enabled for at most {SCOPES_MAX} scopes"
+        raise Busy("compliance.scopes", message, hint="omit --bucket to enable the framework for the whole cluster")
     edits = {one.setting.name: one.setting.kind.store(one.bound) for one in unmet(scope, Texts(texts))}
     proposal = Proposal(CATALOGUE, texts, {**edits, _key(scope): "on"})
     proposal.require_consistent()
@@ -255,7 +258,11 @@ def _switching_off(scope: Scope, snapshot: Snapshot) -> Plan:
     texts = snapshot.texts()
     if scope not in (switches := Switches(texts)).scopes:
         whole = scope.framework in switches.frameworks("")
-        hint = "it is enabled for the cluster, and no bucket opts out" if whole else "see `dwctl compliance status`"
+        hint = (
+            "it is enabled for the whole cluster, and buckets cannot opt out"
+            if whole
+            else "see `dwctl compliance status`"
+        )
         raise NotFound("compliance.not_enabled", f"{title_of(scope)} is not enabled", hint=hint)
     return Plan(version=snapshot.version, proposal=Proposal(CATALOGUE, texts, {_key(scope): ""}))
 
@@ -263,15 +270,15 @@ def _switching_off(scope: Scope, snapshot: Snapshot) -> Plan:
 async def _missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
-        yield "S3 has no TLS on this node, so it refuses every request: name a certificate under [tls] in its settings"
+        yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
     if CheckId.UNIQUE_USER in checks and not parts.access.holders.known():
-        yield "no key is assigned to a person, so every key is refused: run `dwctl compliance key assign`"
+        yield "no key is assigned to a person, so all keys are rejected: run `dwctl compliance key assign`"
     if CheckId.PURPOSE in checks and not parts.access.grants.known(scope.bucket and f"{scope.bucket}/"):
-        yield "nobody has a grant, so nobody reaches the objects: run `dwctl compliance grant add`"
+        yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()
     if federation and (others := [one.name for one in federation.others() if not one.witness]):
-        needs = "TLS, holders of keys and grants" if CheckId.UNIQUE_USER in checks else "TLS"
-        yield f"it holds in {first_few(others)} too, and each region needs its own {needs}"
+        needs = "TLS, key assignments and grants" if CheckId.UNIQUE_USER in checks else "TLS"
+        yield f"the framework also applies in {first_few(others)}, and each region needs its own {needs}"
     for check in checks:
         # The baseline of the settings is taken only by enabling.
         if check is not CheckId.CHANGES and (found := await parts.assessor.probe(check, scope)):

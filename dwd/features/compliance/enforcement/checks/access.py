@@ -39,11 +39,11 @@ class AccessChecks:
 
     async def unique_user(self, scope: Scope) -> str:
         answer = await self.canary.s3(Persona.SHARED_KEY, await sample_of(self.view, scope), read())
-        return answer.require(CheckId.UNIQUE_USER, "a read with a key that is assigned to nobody")
+        return answer.require(CheckId.UNIQUE_USER, "a read with an unassigned key")
 
     async def least_privilege(self, scope: Scope) -> str:
         answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read())
-        return answer.require("objects.access_denied", "a read by a user whom the bucket gives no right")
+        return answer.require("objects.access_denied", "a read by a user without permission on the bucket")
 
     async def purpose(self, scope: Scope) -> str:
         bucket, other = await sample_of(self.view, scope), replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH})
@@ -60,7 +60,7 @@ class AccessChecks:
         late = self.clock.unix_ms() - REVIEW_MS
         async for _, one in self.access.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
             if one.review is None and one.is_over(late):
-                why = f"the emergency access {one.id} of {one.person} was not reviewed within 3 days"
+                why = f"emergency access {one.id} by {one.person} was not reviewed within 3 days"
                 return violation(why, f"run `dwctl compliance break-glass review {one.id}`")
         return None
 
@@ -76,7 +76,7 @@ class AccessChecks:
 
     async def logoff(self, _scope: Scope) -> str:
         answer = await self.canary.call("Admin/CreateUser", {"name": NAME}, idle_ms=self.sessions.limit_ms)
-        return answer.require(CheckId.LOGOFF, "a change by an operator whose session was idle")
+        return answer.require(CheckId.LOGOFF, "a change from an idle operator session")
 
     async def lockout(self, scope: Scope) -> str:
         bucket, limit = await sample_of(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
@@ -84,7 +84,7 @@ class AccessChecks:
             for _ in range(limit):
                 await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._plain)
             answer = await self.canary.send(keys, bucket, read(), plain=self._plain)
-        return answer.require(LOCKED_OUT, f"the right secret after {limit} wrong ones")
+        return answer.require(LOCKED_OUT, f"the correct secret after {limit} wrong ones")
 
     @property
     def _plain(self) -> bool:

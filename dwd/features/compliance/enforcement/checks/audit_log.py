@@ -45,9 +45,7 @@ class AuditChecks:
         """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
         if self.audit.available():
             return None
-        return CheckFinding(
-            state=State.NOT_ASSESSED, why="the audit trail records nothing now", hint="run `dwctl doctor`"
-        )
+        return CheckFinding(state=State.NOT_ASSESSED, why="the audit log is unavailable", hint="run `dwctl doctor`")
 
     async def access(self, scope: Scope) -> str:
         bucket, began = await sample_of(self.view, scope), self.clock.unix_ms()
@@ -60,30 +58,32 @@ class AuditChecks:
         _ = await self.reader.head(fresh=True)
         query = Query(since_ms=began - SKEW_MS, bucket=bucket, request_id=recorded.request_id, newest_first=True)
         if not (found := (await self.reader.query(query, limit=1)).records):
-            raise NotRefused("compliance.not_recorded", "a read left no record in the trail", hint="run `dwctl doctor`")
-        return f"{proof}, and a read is record {found[0].sequence} of the trail"
+            raise NotRefused(
+                "compliance.not_recorded", "a read was not recorded in the audit log", hint="run `dwctl doctor`"
+            )
+        return f"{proof}, and a read was logged as audit record {found[0].sequence}"
 
     async def retention(self, scope: Scope) -> str:
         years = RETENTION_YEARS.of(self.view.topology())
         if scope.framework is Framework.PCI:
-            _ = (await plan(self.canary, HOT_PERIOD, "89d")).require(CheckId.AUDIT_RETENTION, "keeping 89 days at hand")
+            _ = (await plan(self.canary, HOT_PERIOD, "89d")).require(CheckId.AUDIT_RETENTION, "a hot period of 89 days")
         answer = await plan(self.canary, RETENTION_YEARS, str(years - 1))
         expected = answer.code if answer.code == "settings.bad_value" else "settings.retention_shortened"
-        return answer.require(expected, f"keeping the trail for less than {years} years")
+        return answer.require(expected, f"an audit log retention of less than {years} years")
 
     async def drift(self, _scope: Scope) -> CheckFinding | None:
-        hint = "find out who did; then undo it, or set the value with its verb"
+        hint = "find out who made the edit, then undo it or set the value with dwctl"
         return violation(found, hint) if (found := self.watch.drift()) else None
 
     async def changes(self, scope: Scope) -> str:
         expected, stored = self.watch.look()
         if expected is None or LOGOFF.name not in differing(expected.texts(), {**stored, LOGOFF.name: "canary"}):
             raise NotRefused(
-                "compliance.not_found", "a forged setting was not found", hint="report this as a bug of dwd"
+                "compliance.not_found", "a forged setting was not detected", hint="report this as a dwd bug"
             )
         answer = await plan(self.canary, ENABLED[scope.framework], "off", bucket=scope.bucket)
-        proof = answer.require("settings.switch", "switching the framework off as a setting")
-        return f"{proof}, and a value forged in a copy of the settings was found"
+        proof = answer.require("settings.switch", "disabling the framework through a setting")
+        return f"{proof}, and a forged value in a copy of the settings was detected"
 
     @contextmanager
     def _log_down_for_canaries(self) -> Iterator[None]:
@@ -106,7 +106,7 @@ class _DownAuditLog:
         """Keeps nothing."""
 
     async def record(self, event: AuditEvent | bytes) -> None:  # noqa: ARG002 - nothing is recorded
-        raise Unavailable("audit.unavailable", "this trail has no quorum")
+        raise Unavailable("audit.unavailable", "the audit log has no quorum")
 
     def available(self) -> bool:
         return True

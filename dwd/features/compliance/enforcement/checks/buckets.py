@@ -29,7 +29,7 @@ async def sample_of(view: ControlView, scope: Scope) -> str:
     """Returns the bucket on which self-tests are tried. Raises Unavailable."""
     async for row in buckets_of(view, scope):
         return row.name
-    raise Unavailable("compliance.no_bucket", "there is no bucket to try it on", hint="create one")
+    raise Unavailable("compliance.no_bucket", "there is no bucket to run the self-test on", hint="create a bucket")
 
 
 def _is_the_clusters_own(view: ControlView, row: BucketRow) -> bool:

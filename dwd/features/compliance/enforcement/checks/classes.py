@@ -50,24 +50,24 @@ class ClassChecks:
             if not self.view.classification(row.name).of(self_test_key(), {}):
                 with refusal("a write without a class", UNCLASSIFIED):
                     await self._write(row.name, Label(data_class=DataClass.PUBLIC), b"canary")
-                return f"a write without a class was refused ({UNCLASSIFIED})"
+                return f"a write without a class was rejected ({UNCLASSIFIED})"
         bucket = await sample_of(self.view, scope)
         with refusal("an object without a class", UNCLASSIFIED):
             require_class(write_rules_of(self.view.topology(), bucket), bucket, frozenset())
-        return f"every key has a class, and the screen of writes refused an object without one ({UNCLASSIFIED})"
+        return f"every key has a class, and the write check rejected an object without one ({UNCLASSIFIED})"
 
     async def keeping(self, scope: Scope) -> CheckFinding | None:
         found = False
         async for row in buckets_of(self.view, scope):
             keeps = self.view.classification(row.name).keeps
             if keeps and not row.object_lock:
-                why = f"the classes of {row.name} keep data, but the bucket has no object lock"
+                why = f"the classes of {row.name} retain data, but the bucket has no object lock"
                 return violation(why, "set the retention or the hold again")
             if keeps and (key := self.view.named_key(row.at_rest.named_key)) and key.standing is Standing.DISABLED:
-                why = f"the classes of {row.name} keep data that cannot be read, because the key {key.name} is disabled"
+                why = f"the classes of {row.name} retain data that is unreadable because key {key.name} is disabled"
                 return violation(why, f"run `dwctl keyring enable {key.name}`")
             found |= keeps
-        why = "no class has a retention or a hold"
+        why = "no class has a retention period or legal hold"
         return (
             None if found else CheckFinding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
         )
@@ -80,8 +80,12 @@ class ClassChecks:
                 what = f"deleting a new version of {label.data_class} data in {bucket}"
                 with refusal(what, "classification.held", "classification.retained"):
                     require_deletable(classification, _version(bucket, label, now), now)
-                return f"the guard of deletions refused {what}"
-        raise Unavailable("compliance.nothing_kept", "no class has a retention or a hold", hint="set one")
+                return f"the deletion check rejected {what}"
+        raise Unavailable(
+            "compliance.nothing_kept",
+            "no class has a retention period or legal hold",
+            hint="set one with `dwctl compliance retain`",
+        )
 
     async def disposal(self, scope: Scope) -> str:
         bucket = await sample_of(self.view, scope)
@@ -89,35 +93,39 @@ class ClassChecks:
             read_disposal({"bucket": bucket})
         spec = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
         held = replace(self.view.classification(bucket), holds=(Hold(name="canary", data_class=DataClass.PHI),))
-        with refusal("the disposal of a class that is on hold", "disposal.held"):
+        with refusal("the disposal of a class under legal hold", "disposal.held"):
             require_no_hold(spec, held)
-        return "the job's guards refused a disposal without a reason, and one of a class under a canary's hold"
+        return "the job rejected a disposal without a reason, and a disposal of a class under a test legal hold"
 
     async def outside_pci(self, scope: Scope) -> CheckFinding | None:
         async for _ in self._not_pci(scope):
             return None
-        return CheckFinding(state=State.NOT_APPLICABLE, why="there is no place that is not classified pci")
+        return CheckFinding(state=State.NOT_APPLICABLE, why="all data is classified as pci")
 
     async def card_numbers(self, scope: Scope) -> str:
         async for bucket, label in self._not_pci(scope):
             with refusal("a write of a card number", CARD_NUMBER):
                 await self._write(bucket, label, _card_number().encode())
             unseen = "older, restored and replicated objects were not searched"
-            return f"a write of a card number outside the class pci was refused ({CARD_NUMBER}); {unseen}"
-        raise Unavailable("compliance.all_pci", "there is no place that is not classified pci")
+            return f"a write of a card number outside the class pci was rejected ({CARD_NUMBER}); {unseen}"
+        raise Unavailable("compliance.all_pci", "all data is classified as pci")
 
     async def masking(self, _: Scope) -> str:
         number = _card_number()
         event = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
         reported = {
-            "a line of the log": rendered("canary", key=number),
+            "a log line": rendered("canary", key=number),
             "an error": str(InvalidArgument("compliance.canary", number)),
-            "a record of the trail": encode_event(event).decode(errors="replace"),
+            "an audit record": encode_event(event).decode(errors="replace"),
         }
         for where, text in reported.items():
             if number in text:
-                raise NotRefused("compliance.not_refused", f"{where} kept a card number", hint="report this as a bug")
-        return "a card number was masked in a line of the log, an error and a record of the trail"
+                raise NotRefused(
+                    "compliance.not_refused",
+                    f"{where} contained an unmasked card number",
+                    hint="report this as a dwd bug",
+                )
+        return "a card number was masked in a log line, an error and an audit record"
 
     async def _labels(self, scope: Scope) -> AsyncIterator[tuple[str, Classification, Label]]:
         async for row in buckets_of(self.view, scope):
@@ -157,7 +165,7 @@ def refusal(what: str, *codes: str) -> Iterator[None]:
             return
         if error.code not in _GOT_THROUGH:
             raise
-    raise NotRefused("compliance.not_refused", f"{what} was not refused", hint="report this as a bug of dwd")
+    raise NotRefused("compliance.not_refused", f"{what} was not rejected", hint="report this as a dwd bug")
 
 
 def _tags(label: Label) -> dict[str, str]:

@@ -38,43 +38,43 @@ class ContinuityChecks:
         """One policy that is in order is enough."""
         found = [self._lacking(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
         if not found:
-            return violation(f"no policy backs {place_of(scope)} up", "set one: `dwctl backup policy set`")
+            return violation(f"no backup policy covers {place_of(scope)}", "create one with `dwctl backup policy set`")
         return found[0] if all(found) else None
 
     async def backups(self, scope: Scope) -> str:
         """The call goes through the checks of the door, and is never carried out."""
         names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
         answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _first(names)})
-        return answer.require(CheckId.BACKUPS, "removing the last policy")
+        return answer.require(CheckId.BACKUPS, "removing the last backup policy")
 
     async def drilled(self, _scope: Scope) -> CheckFinding | None:
         scheduled, last = self.safeguards.drills(), Archive(self.dr).verdicts()
         if not scheduled:
-            return violation("no drill has a schedule", "give one a schedule: `dwctl drill schedule`")
+            return violation("no drill is scheduled", "schedule one with `dwctl drill schedule`")
         for name in scheduled:
             hint = f"run `dwctl drill run {name}`"
             if name not in last or self._is_older(last[name].began_unix_ms, DRILL_DAYS_MAX):
-                return violation(f"the drill {name} has not run within a year", hint)
+                return violation(f"drill {name} has not run in the last year", hint)
             if last[name].result is not Result.PASSED:
-                return violation(f"the drill {name} did not pass", f"mend what its report names, then {hint}")
+                return violation(f"drill {name} did not pass", f"fix the problems in its report, then {hint}")
         return None
 
     async def drills(self, _scope: Scope) -> str:
         answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _first(self.safeguards.drills())})
-        return answer.require(CheckId.DRILLS, "removing the last schedule of drills")
+        return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
     async def available(self, scope: Scope) -> CheckFinding | None:
         for one in await SloReader(self.dr.meta, self.clock).current():
             objective = one.objective
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
             if concerned and objective.indicator is Indicator.AVAILABILITY and (one.budget_left or 0) < 0:
-                why = f"the objective {objective.name} was missed over the last 30 days"
+                why = f"objective {objective.name} was missed over the last 30 days"
                 return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
 
     async def availability(self, _scope: Scope) -> str:
         answer = await plan(self.canary, HOLD_RISKY_WORK, "off")
-        return answer.require(CheckId.AVAILABILITY, "letting risky work go on without an error budget")
+        return answer.require(CheckId.AVAILABILITY, "allowing risky work without an error budget")
 
     def _lacking(self, policy: str, repo: str) -> CheckFinding | None:
         view = self.dr.meta.view
@@ -82,14 +82,14 @@ class ContinuityChecks:
             (kept.value.last for kept in policy_cursors(self.dr).known(view, policy) if kept.name == policy), None
         )
         if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
-            return violation(f"the policy {policy} has no backup of the last month", f"run `dwctl backup run {policy}`")
+            return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
         given = {kept.name: kept.value for kept in verify_results(self.dr, repo).known(view) if kept.name in set(Depth)}
         hint = f"run `dwctl backup verify {repo} --depth content`"
         if any(one.outcome is not Outcome.SUCCESSFUL for one in given.values()):
-            return violation(f"the verification of the repository {repo} did not succeed", hint)
+            return violation(f"verification of repository {repo} did not succeed", hint)
         read_ms = max((one.ended_unix_ms for depth, one in given.items() if depth != Depth.CATALOGUE), default=0)
         if self._is_older(read_ms, BACKUP_DAYS_MAX):
-            return violation(f"the content of the repository {repo} was not verified in the last month", hint)
+            return violation(f"the content of repository {repo} was not verified in the last month", hint)
         return None
 
     def _is_older(self, unix_ms: int, days: int) -> bool:
@@ -98,5 +98,5 @@ class ContinuityChecks:
 
 def _first(names: list[str]) -> str:
     if not names:
-        raise Unavailable("compliance.came_between", "what was to be tried has just been removed")
+        raise Unavailable("compliance.came_between", "the resource under test was removed concurrently")
     return names[0]

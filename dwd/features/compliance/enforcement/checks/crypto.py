@@ -25,7 +25,7 @@ from dwd.net.pki.credentials import request_certificate
 
 _WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
 _WEAK_SIGNATURES = violation(
-    "a node takes Signature Version 2, which rests on SHA-1", "remove s3.signature_v2 = true from every node"
+    "a node accepts Signature Version 2, which relies on SHA-1", "remove s3.signature_v2 = true from every node"
 )
 
 
@@ -56,8 +56,8 @@ class CryptoChecks:
         key = AccessKeyRow(access_key=NAME, user=NAME, sealed_secret=b"", standing=Standing.ENABLED, created=Stamp(0))
         with refusal("an access key that is too old", KEY_TOO_OLD):
             self.ages.require_young(key, scope.bucket)
-        unseen = "named keys, the authority and the certificates of HTTP listeners were not checked"
-        return f"the authorization check refused an access key that is too old ({KEY_TOO_OLD}); {unseen}"
+        unseen = "named keys, the CA and the certificates of HTTP listeners were not checked"
+        return f"the authorization check rejected an access key that is too old ({KEY_TOO_OLD}); {unseen}"
 
     def _try_algorithms(self) -> str:
         if failed := failed_answers():
@@ -73,12 +73,17 @@ class CryptoChecks:
                 (pair := Path(folder, "pair.pem")).write_bytes(certificate + asked.key)
                 server.load_cert_chain(pair)
         except OSError as error:
-            raise Unavailable("compliance.no_scratch", f"no temporary file could be used: {error.strerror}") from error
+            raise Unavailable("compliance.no_scratch", f"cannot use a temporary file: {error.strerror}") from error
         if not shakes_hands(server, TLS_SUITES):
-            raise Unavailable("compliance.no_handshake", "even an allowed handshake failed")
+            raise Unavailable("compliance.no_handshake", "the TLS handshake failed even with an allowed cipher suite")
         if shakes_hands(server, _WITH_CBC):
-            raise NotRefused("compliance.not_refused", "a TLS suite with CBC was taken", hint="report this as a bug")
-        return "a TLS context like the listeners' refused a suite with CBC, and all algorithms passed their tests"
+            raise NotRefused(
+                "compliance.not_refused", "a CBC cipher suite was accepted", hint="report this as a dwd bug"
+            )
+        return (
+            "a TLS context configured like the listeners rejected a CBC cipher suite, and all algorithms passed "
+            "their tests"
+        )
 
 
 def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFinding]:
@@ -90,5 +95,5 @@ def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFindi
 
 
 def _too_old(age: Age) -> CheckFinding:
-    why = f"the {age.kind} {age.name} is beyond the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
+    why = f"the {age.kind} {age.name} exceeds the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
     return violation(why, RENEWALS[age.kind])

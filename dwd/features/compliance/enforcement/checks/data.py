@@ -39,7 +39,7 @@ class DataChecks:
     async def unencrypted(self, scope: Scope) -> CheckFinding | None:
         async for row in buckets_of(self.view, scope):
             if row.at_rest.encryption is Encryption.OFF:
-                return violation(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
+                return violation(f"encryption is off for bucket {row.name}", how_to_encrypt(row.name))
         return await PlaintextSearch(self.objects).probe(scope)
 
     async def encryption(self, scope: Scope) -> str:
@@ -65,7 +65,7 @@ class DataChecks:
         share = {"bucket": bucket, "key": self_test_key()}
         unblock = Request(method="DELETE", query=(("publicAccessBlock", ""),))
         _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
-        _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "making a link")
+        _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "creating a share link")
         with canary.issued(Persona.GRANTED, bucket) as keys:
             _ = (await canary.send(keys, bucket, read(), presigned=True)).require(CheckId.EGRESS, "a presigned link")
             answer = await canary.send(keys, bucket, unblock)
@@ -85,10 +85,14 @@ class DataChecks:
     def _public_access(self, bucket: str) -> Iterator[CheckFinding]:
         documents = self.view.documents(bucket)
         if stored_block(documents) != ALL_BLOCKED:
-            yield violation(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")
+            yield violation(
+                f"{bucket} does not block all public access", "enable all four settings with PutPublicAccessBlock"
+            )
         for kind, operation in OUTLETS.items():
             if documents.get(kind):
-                yield violation(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
+                yield violation(
+                    f"the {kind} configuration of {bucket} exposes object names", f"clear it with {operation}"
+                )
         if self.view.replication(bucket).hook:
             yield violation(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
@@ -98,5 +102,5 @@ class DataChecks:
         others = [one.name for one in federation.others() if not one.witness] if federation else []
         if not others or not self.view.shared_bucket(bucket):
             return None
-        why = f"{bucket} is also served in {first_few(others)}, and this region cannot see what is enforced there"
+        why = f"{bucket} is also served in {first_few(others)}, and this region cannot verify enforcement there"
         return CheckFinding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")

@@ -29,9 +29,9 @@ ROWS_A_STEP, PAGES_A_STEP = 65_536, 200
 REPEAT_MS = DAY_MS
 """A search of several steps is repeated after so long. A shorter one is repeated by every self-test."""
 _PLAIN = (b"[]", f"[{FORMAT:02X}{Scheme.NONE:02X}]".encode())
-_UNFINISHED = "its objects are still being searched for plaintext"
-_WAIT = "the search goes on by itself"
-_STORE_AGAIN = "store them again, and delete their old versions"
+_UNFINISHED = "the search for unencrypted objects is still running"
+_WAIT = "wait for the search to finish"
+_STORE_AGAIN = "upload the objects again, and delete their old versions"
 
 
 @frozen(kw_only=False)
@@ -56,7 +56,7 @@ class PlaintextSearch:
         if not search.clean_ms:
             raise Unavailable("compliance.searching", _UNFINISHED, hint=_WAIT)
         seen = counted(search.clean_rows, "version")
-        return f"a search of all {seen}, begun {format_time(search.clean_ms)}, found no plaintext"
+        return f"a search of all {seen}, started {format_time(search.clean_ms)}, found no plaintext"
 
     async def _advance(self, scope: Scope, *, begin: bool) -> Search:
         records, name = self._records(), folder_of(scope)
@@ -105,4 +105,4 @@ class PlaintextSearch:
 
 
 def _found(search: Search) -> str:
-    return f"{search.bucket} holds objects from before it was encrypted"
+    return f"{search.bucket} contains objects written before encryption was enabled"

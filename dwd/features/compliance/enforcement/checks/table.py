@@ -42,7 +42,7 @@ class SampledCheck:
 
     async def self_test(self, scope: Scope) -> str:
         where = f"node {self.node}" if scope.bucket else f"node {self.node} and at most one bucket"
-        return f"{await self.run_self_test(scope)} (the refusal was sampled on {where})"
+        return f"{await self.run_self_test(scope)} (sampled on {where})"
 
 
 def all_checks(

@@ -139,10 +139,10 @@ def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequen
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
         raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {given}", hint=hint)
-    ask = f"an admin gives one: `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
+    ask = f"ask an admin to run `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
     if held:
         have = first_few((f"{one.role} of {one.prefix or 'all keys'}" for one in held), 3)
-        what = f"{need.person} is {have}, and may not {need.effect} this"
-        raise refusal(CheckId.MINIMUM_NECESSARY, Framework.HIPAA, what, hint=f"it needs a wider grant, and {ask}")
-    hint = f"{ask}; in an emergency: `dwctl compliance break-glass open`"
+        what = f"{need.person} is {have}, and is not allowed to {need.effect} this"
+        raise refusal(CheckId.MINIMUM_NECESSARY, Framework.HIPAA, what, hint=f"a wider grant is required; {ask}")
+    hint = f"{ask}; in an emergency, run `dwctl compliance break-glass open`"
     raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} has no grant for {need.bucket}", hint=hint)

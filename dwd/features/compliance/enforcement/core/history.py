@@ -13,7 +13,7 @@ CONFIRM_MS = 55_000
 GAP_MS = 120_000
 """A sheet that is older counts for nothing, and the time since it was written is a gap."""
 GAP_MS_OF_1_1 = 900_000
-NOBODY_LOOKED = "nobody looked"
+NOBODY_LOOKED = "no assessment ran"
 NOT_ENABLED = "the framework was not enabled"
 _RANKS = {state: rank for rank, state in enumerate(State)}
 

@@ -51,7 +51,7 @@ def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str
 
 
 def place_of(scope: Scope) -> str:
-    return f"the bucket {scope.bucket}" if scope.bucket else "the cluster"
+    return f"bucket {scope.bucket}" if scope.bucket else "the cluster"
 
 
 @cache

@@ -77,8 +77,8 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
 
     async def _alerts(self, names: Sequence[str]) -> list[Alert]:
         if len(names) > SUBJECTS_MAX:
-            hint = "name those that matter most"
-            raise InvalidArgument("incident.subjects", f"an incident has at most {SUBJECTS_MAX} alerts", hint=hint)
+            hint = "specify only the most relevant alerts"
+            raise InvalidArgument("incident.subjects", f"an incident can have at most {SUBJECTS_MAX} alerts", hint=hint)
         if not names:
             return []
         snapshot = await alert_service(self._context).snapshot()

@@ -42,7 +42,9 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
 
     async def AttestAccess(self, request: pb.AttestAccessRequest, context: Context) -> pb.AccessList:
         if request.all == bool(request.holders):
-            raise InvalidArgument("review.nobody", "name holders or all, and not both", hint="say user/alice, or --all")
+            raise InvalidArgument(
+                "review.nobody", "specify either holders or --all", hint="pass a holder such as user/alice, or --all"
+            )
         by = str(peer_of(context))
         return _listed(*await self._reviews.attest(frozenset(request.holders), note=request.note, by=by))
 

@@ -49,7 +49,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         scope, origin = _scope(request.framework, request.bucket), self._origin(context)
         period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         if not FORMS.keys() >= set(request.formats):
-            raise InvalidArgument("compliance.format", "there is no such format", hint="say json, html or pdf")
+            raise InvalidArgument("compliance.format", "unknown format", hint="use one of: json, html, pdf")
         async with self._reporting:
             made = await reports.report(self._context, scope, period, origin)
             fields = await asyncio.to_thread(asdict, made)
@@ -72,7 +72,9 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
     @contextmanager
     def _packing(self) -> Iterator[None]:
         if self._packages >= PACKAGES_MAX:
-            raise Busy("evidence.busy", f"this node is making {PACKAGES_MAX} packages already", hint="try again later")
+            raise Busy(
+                "evidence.busy", f"this node is already building {PACKAGES_MAX} evidence packages", hint="retry later"
+            )
         self._packages += 1
         try:
             yield

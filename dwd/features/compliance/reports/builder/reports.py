@@ -50,7 +50,7 @@ async def report(context: FeatureContext, scope: Scope, period: Period, origin: 
     """Returns how the controls fared. Samples that cannot be had are named as such."""
     now, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _enabled_late(store, scope, period)):
-        now = replace(now, scope=f"{now.scope}; covered only in part: {first_few(late, 20)}")
+        now = replace(now, scope=f"{now.scope}; only partly covered: {first_few(late, 20)}")
     history = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
     samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
     return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
@@ -92,7 +92,7 @@ async def _samples(context: FeatureContext, name: str, scope: Scope, period: Per
                 async for member in SOURCES[name](context, period, evidence.path):
                     found = heapq.nlargest(SAMPLES, {*found, *member.samples}, key=lambda one: (one.unix_ms, one.text))
     except TimeoutError:
-        found.append(Sample(unix_ms=0, text="the search for more took too long"))
+        found.append(Sample(unix_ms=0, text="the search for more samples timed out"))
     except (Unavailable, DeadlineExceeded, Corrupt) as error:
         found.append(Sample(unix_ms=0, text=f"samples could not be read: {error.message}"))
     return tuple(replace(one, text=one.text[:SAMPLE_CHARACTERS_MAX]) for one in found)
@@ -135,9 +135,9 @@ async def package(
         "period": asdict(period),
         "signer": (await reader.public_key()).hex(),
         "contents": {
-            TRAIL: "The audit trail of the period.",
+            TRAIL: "The audit log for the period.",
             **{catalogues.evidence[name].path: catalogues.evidence[name].about for name in SOURCES},
-            "reports/": "The reports of the frameworks.",
+            "reports/": "The report for each framework.",
         },
     }
     members = _members(context, frameworks, period, origin, reporting)
@@ -166,6 +166,8 @@ async def _audit(context: FeatureContext, period: Period) -> AsyncGenerator[byte
     async with aclosing(export(retention_context(context).history, query)) as pieces:
         async for piece in pieces:
             if piece.stale:
-                message = "the audit trail has no quorum, so the package could lack records of its period"
-                raise Unavailable("audit.unavailable", message, hint="`dwctl audit export` gives what this node has")
+                message = "the audit log has no quorum, so the package could be missing records"
+                raise Unavailable(
+                    "audit.unavailable", message, hint="run `dwctl audit export` to get the records that this node has"
+                )
             yield piece.data

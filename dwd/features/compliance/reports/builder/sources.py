@@ -59,7 +59,7 @@ async def _settings(context: FeatureContext, period: Period, path: str) -> Async
 
 
 async def _sbom(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
-    yield _supplied(context, path, Sample(unix_ms=0, text="it is made with each package"))
+    yield _supplied(context, path, Sample(unix_ms=0, text="generated with each package"))
 
 
 async def _scan(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
@@ -73,7 +73,7 @@ async def _availability(context: FeatureContext, period: Period, path: str) -> A
     for month in await months.names():
         report, _ = await months.stored(month)
         if report and period.touches(report.period.start * 1000, report.period.end * 1000 - 1):
-            sample = Sample(unix_ms=report.period.end * 1000, text=f"the report of {month}")
+            sample = Sample(unix_ms=report.period.end * 1000, text=f"the report for {month}")
             yield _document(f"{path}{month}.json", partial(_given, report), sample)
 
 

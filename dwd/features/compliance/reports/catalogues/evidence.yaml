@@ -1,68 +1,68 @@
-# What an assessor can look at. `path` is its place in an evidence package, and `query` selects samples of the trail.
+# What an assessor can look at. `path` is its place in an evidence package, and `query` selects audit log samples.
 refusals:
-  about: Requests that were refused.
+  about: Rejected requests.
   path: audit/trail.jsonl
   command: dwctl audit query --outcome refused
   query: {outcome: refused}
   of_buckets: true
 sign-ins:
-  about: Sign-ins, and attempts at them.
+  about: Sign-ins and sign-in attempts.
   path: audit/trail.jsonl
   command: dwctl audit query --kind sign-in
   query: {kind: sign-in}
 lockouts:
-  about: Attacks that were seen, and the lockouts that answered them.
+  about: Detected attacks and the resulting lockouts.
   path: audit/trail.jsonl
   command: dwctl audit query --action security:Finding
   query: {action: "security:Finding"}
 admin-acts:
-  about: Administrative acts.
+  about: Administrative actions.
   path: audit/trail.jsonl
   command: dwctl audit query --kind admin
   query: {kind: admin}
 reads:
-  about: Reads of objects.
+  about: Object reads.
   path: audit/trail.jsonl
   command: dwctl audit query --kind read
   query: {kind: read}
   of_buckets: true
 writes:
-  about: Writes and deletions of objects.
+  about: Object writes and deletions.
   path: audit/trail.jsonl
   command: dwctl audit query --kind write
   query: {kind: write}
   of_buckets: true
 self-tests:
-  about: The cluster's attempts at what each check forbids.
+  about: Self-tests, in which the cluster attempts the action that each check forbids.
   path: audit/trail.jsonl
   command: dwctl audit query --action compliance:SelfTest
   query: {action: "compliance:SelfTest"}
 last-self-tests:
-  about: The last self-test of each check. It is of the present, whatever the period.
+  about: The latest self-test of each check, regardless of the report period.
   path: checks/self-tests.json
   command: dwctl compliance status --proofs
 check-history:
-  about: Every state that each check had.
+  about: The state history of each check.
   path: checks/history/
   command: dwctl events --kind compliance
 settings-history:
-  about: The settings now, and the changes that the cluster still keeps. The trail has all changes.
+  about: Current settings and the retained change history. The audit log has all changes.
   path: settings.json
   command: dwctl settings history
 sbom:
-  about: The software that the nodes run now, as CycloneDX.
+  about: The software currently running on the nodes, in CycloneDX format.
   path: supply/sbom.cdx.json
   command: dwctl security scan --nodes --out sbom.cdx.json
 scan:
-  about: Each node's last scan for advisories. It is of the present, whatever the period.
+  about: Each node's latest vulnerability scan, regardless of the report period.
   path: supply/scans.json
   command: dwctl security advisories status
 availability:
-  about: The reports of SLOs for the months that have ended.
+  about: SLO reports for completed months.
   path: slo/
   command: dwctl slo report --list
 drills:
-  about: The reports of drills.
+  about: Drill reports.
   path: drills/
   command: dwctl drill list
 access-reviews:
@@ -70,10 +70,10 @@ access-reviews:
   path: access-reviews/
   command: dwctl compliance review history
 incidents:
-  about: Incidents, with their time lines.
+  about: Incidents, with their timelines.
   path: incidents/
   command: dwctl incident list --all
 disposals:
-  about: Certificates of disposal.
+  about: Disposal certificates.
   path: disposals/
   command: dwctl compliance certificate list

@@ -2,40 +2,40 @@
 # 2013 edition; a control without any is new in 2022.
 standard: ISO/IEC 27001:2022, Annex A
 other_numbering: Annex A of 2013
-applies: The cluster is within the scope of your ISMS, and your treatment of risks calls for the control.
+applies: The cluster is within the scope of your ISMS, and your risk treatment requires the control.
 groups:
 
-  - title: Organisational controls (A.5)
+  - title: Organizational controls (A.5)
     controls:
       - paragraph: A.5.1
         also: [A.5.1.1, A.5.1.2]
         title: Security policies
-        text: Management approves policies, makes them known and reviews them.
+        text: Management approves, communicates and reviews policies.
       - paragraph: A.5.2
         also: [A.6.1.1]
-        title: Who answers for what
-        text: Duties in security are defined and given to people.
+        title: Security responsibilities
+        text: Security responsibilities are defined and assigned.
       - paragraph: A.5.3
         also: [A.6.1.2]
-        title: Duties kept apart
-        text: Nobody holds duties that conflict.
-        offered: Operators have roles, and nobody approves their own run of a runbook.
+        title: Separation of duties
+        text: No one has conflicting duties.
+        offered: Operators have roles, and cannot approve their own runbook runs.
         evidence: [access-reviews]
       - paragraph: A.5.4
         also: [A.7.2.1]
-        title: Duties of managers
-        text: Managers insist that staff follow the policies.
+        title: Manager responsibilities
+        text: Managers require staff to follow the policies.
       - paragraph: A.5.5
         also: [A.6.1.3]
         title: Authorities
-        text: You know which authorities to call, and how.
+        text: You know which authorities to contact, and how.
       - paragraph: A.5.6
         also: [A.6.1.4]
         title: Expert groups
         text: You stay in touch with security communities.
       - paragraph: A.5.7
-        title: Knowledge of threats
-        text: You gather and weigh news about threats.
+        title: Threat information
+        text: You collect and analyze information about threats.
       - paragraph: A.5.8
         also: [A.6.1.5, A.14.1.1]
         title: Security in projects
@@ -49,187 +49,187 @@ groups:
       - paragraph: A.5.10
         also: [A.8.1.3, A.8.2.3]
         title: Acceptable use
-        text: Rules say how information and equipment may be used.
+        text: Rules define how information and equipment can be used.
       - paragraph: A.5.11
         also: [A.8.1.4]
-        title: Giving things back
-        text: Those who leave return what they were lent.
+        title: Asset return
+        text: Departing staff return the organization's assets.
       - paragraph: A.5.12
         also: [A.8.2.1]
-        title: Classes of information
-        text: Information is sorted by how much protection it needs.
-        offered: Buckets, prefixes and tags can be given a class.
+        title: Information classification
+        text: Information is classified by the protection it needs.
+        offered: Buckets, prefixes and tags can be assigned a data class.
       - paragraph: A.5.13
         also: [A.8.2.2]
         title: Labels
-        text: Information shows its class.
-        offered: Buckets, prefixes and tags can be given a class.
+        text: Information is labeled with its classification.
+        offered: Buckets, prefixes and tags can be assigned a data class.
       - paragraph: A.5.14
         also: [A.13.2.1, A.13.2.2, A.13.2.3]
-        title: Passing information on
-        text: Rules and agreements protect information that is sent.
+        title: Data transfer
+        text: Rules and agreements protect information in transit.
         checks: [transit.tls]
-        yours: Make the agreements, and cover mail, paper and speech.
+        yours: Establish the agreements, and cover mail, paper and verbal transfer.
       - paragraph: A.5.15
         also: [A.9.1.1, A.9.1.2]
-        title: Rules of access
-        text: Rules that follow the needs of the business govern all access.
+        title: Access rules
+        text: All access is governed by rules based on business needs.
         checks: [access.anonymous, access.least_privilege]
         yours: Write the rules, and cover premises and networks.
       - paragraph: A.5.16
         also: [A.9.2.1]
         title: Identities
-        text: Identities are managed from their creation to their end.
+        text: Identities are managed throughout their lifecycle.
         checks: [access.review]
         yours: Approve new identities, and tie each to a person or a system.
       - paragraph: A.5.17
         also: [A.9.2.4, A.9.3.1, A.9.4.3]
-        title: Secrets for signing in
-        text: Secrets are handed out and kept in a controlled way.
+        title: Credentials
+        text: Credentials are issued and stored in a controlled way.
         offered: dwd generates keys and tokens, shows each once, and stores none in the clear.
       - paragraph: A.5.18
         also: [A.9.2.2, A.9.2.5, A.9.2.6]
-        title: Rights
-        text: Rights are given, reviewed, changed and taken away by the rules.
+        title: Permissions
+        text: Access rights are granted, reviewed, changed and revoked according to policy.
         checks: [access.review, access.least_privilege]
-        yours: Judge each line of a review, and revoke access when somebody leaves.
+        yours: Evaluate each entry in an access review, and revoke access when a person leaves.
       - paragraph: A.5.19
         also: [A.15.1.1]
-        title: Risks of suppliers
+        title: Supplier risk
         text: The risks of using suppliers are managed.
       - paragraph: A.5.20
         also: [A.15.1.2]
-        title: Contracts with suppliers
-        text: Contracts say what security a supplier owes.
+        title: Supplier contracts
+        text: Contracts define each supplier's security obligations.
       - paragraph: A.5.21
         also: [A.15.1.3]
-        title: Supply chain of technology
-        text: The risks in what your technology is made of are managed.
-        offered: dwd scans its own dependencies for advisories (`dwctl security scan`).
+        title: Technology supply chain
+        text: Risks in your technology supply chain are managed.
+        offered: dwd scans its dependencies for known vulnerabilities (`dwctl security scan`).
         evidence: [sbom, scan]
       - paragraph: A.5.22
         also: [A.15.2.1, A.15.2.2]
-        title: Watching suppliers
+        title: Supplier monitoring
         text: Suppliers' services and their changes are reviewed.
       - paragraph: A.5.23
         title: Cloud services
-        text: Choosing, using and leaving cloud services follows rules.
+        text: Rules govern the selection, use and termination of cloud services.
       - paragraph: A.5.24
         also: [A.16.1.1]
         title: Preparing for incidents
-        text: Roles and steps for incidents are settled beforehand.
+        text: Incident roles and procedures are defined in advance.
       - paragraph: A.5.25
         also: [A.16.1.4]
-        title: Judging events
-        text: Somebody decides which events are incidents.
+        title: Event triage
+        text: Events are assessed to decide whether they are incidents.
         checks: [operations.incidents]
-        yours: Examine alerts, and open an incident when there is one.
+        yours: Review alerts, and record each incident.
       - paragraph: A.5.26
         also: [A.16.1.5]
         title: Responding to incidents
-        text: Incidents are handled as the written steps say.
+        text: Incidents are handled according to documented procedures.
         checks: [operations.incidents]
-        yours: Write the steps and follow them.
+        yours: Document the procedures and follow them.
       - paragraph: A.5.27
         also: [A.16.1.6]
         title: Learning from incidents
-        text: What an incident taught improves the controls.
+        text: Lessons from incidents are used to improve controls.
         checks: [operations.incidents]
-        yours: Act on the cause that was recorded.
+        yours: Address the recorded cause.
       - paragraph: A.5.28
         also: [A.16.1.7]
-        title: Keeping evidence
+        title: Evidence preservation
         text: Evidence of events is gathered and preserved.
-        offered: The audit trail and evidence packages are signed, and can be verified offline.
+        offered: The audit log and evidence packages are signed and can be verified offline.
         evidence: [incidents, admin-acts]
       - paragraph: A.5.29
         also: [A.17.1.1, A.17.1.2, A.17.1.3]
         title: Security in a crisis
-        text: Security holds while the business is disrupted.
+        text: Security is maintained during a business disruption.
         checks: [continuity.drills]
         yours: Plan how people and premises stay secure in a crisis.
       - paragraph: A.5.30
-        title: Technology that is ready
-        text: Technology can recover as fast as the business needs, and that is tested.
+        title: Recovery readiness
+        text: Systems can recover as fast as the business requires, and recovery is tested.
         checks: [continuity.drills, operations.backups]
-        yours: Derive the objectives for recovery from the business.
+        yours: Derive recovery objectives from business needs.
       - paragraph: A.5.31
         also: [A.18.1.1, A.18.1.5]
         title: Laws and contracts
-        text: You know what laws and contracts ask of you.
+        text: Your legal and contractual obligations are identified.
       - paragraph: A.5.32
         also: [A.18.1.2]
         title: Intellectual property
-        text: Licences and the rights of others are respected.
-        offered: dwd lists the software that it is made of.
+        text: Licenses and third-party rights are respected.
+        offered: dwd lists its software components.
         evidence: [sbom]
       - paragraph: A.5.33
         also: [A.18.1.3]
         title: Protecting records
-        text: Records are safe from loss, forgery and prying.
+        text: Records are protected from loss, falsification and unauthorized access.
         checks: [access.least_privilege, operations.backups]
-        yours: Say which records there are, and lock them for as long as they must stay.
+        yours: Identify your records, and lock them for their required retention period.
       - paragraph: A.5.34
         also: [A.18.1.4]
         title: Personal data
-        text: Personal data is protected as the law asks.
+        text: Personal data is protected as required by law.
       - paragraph: A.5.35
         also: [A.18.2.1]
         title: Independent review
-        text: Somebody independent reviews your security at intervals.
+        text: An independent party reviews your security periodically.
       - paragraph: A.5.36
         also: [A.18.2.2, A.18.2.3]
-        title: Following your own rules
+        title: Policy compliance
         text: You check that your policies are followed.
-        offered: The cluster tests its own checks, and keeps the results.
+        offered: The cluster runs self-tests of its checks and stores the results.
         evidence: [self-tests, last-self-tests, check-history]
       - paragraph: A.5.37
         also: [A.12.1.1]
         title: Written procedures
-        text: Those who operate systems have written procedures.
-        offered: dwd ships runbooks, and runs yours (`dwctl runbook`).
+        text: System operators have written procedures.
+        offered: dwd includes runbooks and can run your own (`dwctl runbook`).
 
   - title: People controls (A.6)
     controls:
       - paragraph: A.6.1
         also: [A.7.1.1]
         title: Background checks
-        text: Candidates are checked before they join.
+        text: Candidates are screened before they join.
       - paragraph: A.6.2
         also: [A.7.1.2]
         title: Terms of employment
-        text: Contracts state each side's duties in security.
+        text: Contracts state each party's security responsibilities.
       - paragraph: A.6.3
         also: [A.7.2.2]
         title: Training
-        text: Staff are taught security, and kept up to date.
+        text: Staff receive security training and regular updates.
       - paragraph: A.6.4
         also: [A.7.2.3]
         title: Discipline
-        text: Breaking the policies has known consequences.
+        text: Policy violations have defined consequences.
       - paragraph: A.6.5
         also: [A.7.3.1]
         title: Duties after leaving
-        text: People know which duties outlast their job.
+        text: Staff know which obligations continue after their employment ends.
       - paragraph: A.6.6
         also: [A.13.2.4]
-        title: Promises of secrecy
-        text: Staff and partners sign agreements of confidentiality.
+        title: Confidentiality agreements
+        text: Staff and partners sign confidentiality agreements.
       - paragraph: A.6.7
         also: [A.6.2.2]
-        title: Work from elsewhere
+        title: Remote work
         text: Information is protected when people work off the premises.
       - paragraph: A.6.8
         also: [A.16.1.2, A.16.1.3]
         title: Reporting events
-        text: Staff have a quick way to report what they notice.
+        text: Staff can report security events promptly.
 
   - title: Physical controls (A.7)
     controls:
       - paragraph: A.7.1
         also: [A.11.1.1]
         title: Perimeters
-        text: Areas with information have defined, guarded borders.
+        text: Areas that contain information have defined, protected perimeters.
       - paragraph: A.7.2
         also: [A.11.1.2, A.11.1.6]
         title: Entrances
@@ -239,12 +239,12 @@ groups:
         title: Rooms
         text: Offices and rooms are built and kept secure.
       - paragraph: A.7.4
-        title: Watching the premises
-        text: Intruders on the premises are noticed.
+        title: Premises monitoring
+        text: Intruders on the premises are detected.
       - paragraph: A.7.5
         also: [A.11.1.4]
-        title: Fire, water and the like
-        text: Sites are protected from natural and man-made harm.
+        title: Environmental threats
+        text: Sites are protected from natural and man-made threats.
       - paragraph: A.7.6
         also: [A.11.1.5]
         title: Work in secure areas
@@ -255,12 +255,12 @@ groups:
         text: Nothing sensitive is left on desks or screens.
       - paragraph: A.7.8
         also: [A.11.2.1]
-        title: Placing equipment
-        text: Equipment stands where it is safe.
+        title: Equipment location
+        text: Equipment is placed in secure locations.
       - paragraph: A.7.9
         also: [A.11.2.6]
-        title: Equipment elsewhere
-        text: Equipment is protected off the premises too.
+        title: Off-site equipment
+        text: Off-site equipment is protected.
       - paragraph: A.7.10
         also: [A.8.3.1, A.8.3.2, A.8.3.3, A.11.2.5]
         title: Media
@@ -268,53 +268,53 @@ groups:
       - paragraph: A.7.11
         also: [A.11.2.2]
         title: Power and cooling
-        text: Systems survive failures of power and other supplies.
+        text: Systems tolerate failures of power and other utilities.
       - paragraph: A.7.12
         also: [A.11.2.3]
         title: Cables
-        text: Cables are safe from tapping and damage.
+        text: Cables are protected from interception and damage.
       - paragraph: A.7.13
         also: [A.11.2.4]
-        title: Upkeep of equipment
+        title: Maintenance
         text: Equipment is maintained properly.
       - paragraph: A.7.14
         also: [A.11.2.7]
         title: Retiring equipment
-        text: Data is erased before equipment is thrown away or used again.
+        text: Data is erased before equipment is discarded or reused.
 
   - title: Technological controls (A.8)
     controls:
       - paragraph: A.8.1
         also: [A.6.2.1, A.11.2.8]
-        title: Users' devices
+        title: User devices
         text: Information on laptops and phones is protected.
       - paragraph: A.8.2
         also: [A.9.2.3]
         title: Privileged access
-        text: Few people have privileged rights, and those are managed.
+        text: Privileged access is restricted and managed.
         checks: [access.review, operations.changes]
-        yours: Keep admins few, and control who is root on the nodes.
+        yours: Limit the number of admins, and control root access to the nodes.
       - paragraph: A.8.3
         also: [A.9.4.1]
         title: Restricting access
-        text: Systems enforce the rules of access.
+        text: Systems enforce the access rules.
         checks: [access.anonymous, access.least_privilege]
-        yours: Write the policies of buckets, and restrict your applications.
+        yours: Write bucket policies, and restrict access in your applications.
       - paragraph: A.8.4
         also: [A.9.4.5]
         title: Source code
-        text: Access to code and to the tools that build it is managed.
+        text: Access to source code and build tools is managed.
       - paragraph: A.8.5
         also: [A.9.4.2]
-        title: Signing in
-        text: Authentication is as strong as the information calls for.
+        title: Authentication
+        text: Authentication strength matches the sensitivity of the information.
         checks: [access.anonymous, transit.tls]
-        yours: Add a second factor where you need one. dwd has none.
+        yours: Add multi-factor authentication where you need it. dwd does not provide it.
         evidence: [sign-ins, lockouts]
       - paragraph: A.8.6
         also: [A.12.1.3]
         title: Capacity
-        text: Use of resources is watched, and capacity follows it.
+        text: Resource use is monitored, and capacity is adjusted to match.
         offered: dwd forecasts its capacity, and alerts before it runs out.
       - paragraph: A.8.7
         also: [A.12.2.1]
@@ -323,59 +323,59 @@ groups:
       - paragraph: A.8.8
         also: [A.12.6.1, A.18.2.3]
         title: Vulnerabilities
-        text: Known vulnerabilities are found, weighed and treated.
-        offered: dwd scans its own dependencies for advisories (`dwctl security scan`).
+        text: Known vulnerabilities are identified, evaluated and addressed.
+        offered: dwd scans its dependencies for known vulnerabilities (`dwctl security scan`).
         evidence: [scan, sbom]
       - paragraph: A.8.9
         title: Configuration
-        text: Configurations are defined, recorded and watched.
+        text: Configurations are defined, documented and monitored.
         checks: [operations.changes]
-        yours: Define the baseline, and cover the nodes' own files and machines.
+        yours: Define the baseline, including the nodes' configuration files and hosts.
       - paragraph: A.8.10
-        title: Deleting
+        title: Deletion
         text: Information that is no longer needed is deleted.
-        offered: dwd disposes of objects and gives a certificate. It does not wipe disks.
+        offered: dwd disposes of objects and issues a certificate. It does not wipe disks.
         evidence: [disposals]
       - paragraph: A.8.11
         title: Masking
-        text: Sensitive data is masked where it need not be seen.
+        text: Sensitive data is masked where it does not need to be visible.
       - paragraph: A.8.12
-        title: Leaks
-        text: Measures keep sensitive data from leaking.
+        title: Data leaks
+        text: Measures are in place to prevent leaks of sensitive data.
         checks: [access.anonymous]
-        yours: Watch what authorised users do with what they read.
+        yours: Monitor what authorized users do with the data they read.
       - paragraph: A.8.13
         also: [A.12.3.1]
         title: Backups
         text: Backups are kept and tested.
         checks: [operations.backups]
-        yours: Choose what is backed up and where to, and guard the keys.
+        yours: Choose the backup scope and destination, and protect the keys.
       - paragraph: A.8.14
         also: [A.17.2.1]
         title: Redundancy
-        text: Systems have enough spare parts to stay available.
-        offered: dwd tells which losses the cluster survives (`dwctl topology goals`).
+        text: Systems have enough redundancy to stay available.
+        offered: dwd reports which failures the cluster tolerates (`dwctl topology goals`).
         evidence: [drills]
       - paragraph: A.8.15
         also: [A.12.4.1, A.12.4.2, A.12.4.3]
         title: Logs
-        text: Logs are written, protected and analysed.
+        text: Logs are written, protected and analyzed.
         checks: [operations.changes]
-        yours: Turn on the audit of objects where you need it, and analyse the trail.
+        yours: Enable object auditing where you need it, and analyze the audit log.
         evidence: [refusals, sign-ins]
       - paragraph: A.8.16
         title: Monitoring
-        text: Odd behaviour is noticed and looked into.
-        offered: dwd watches for attacks at its doors, and locks attackers out (`dwctl security`).
+        text: Anomalous behavior is detected and investigated.
+        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
         evidence: [lockouts]
       - paragraph: A.8.17
         also: [A.12.4.4]
         title: Clocks
-        text: All clocks follow an approved source of time.
-        offered: dwd notices a node whose clock is wrong. It sets no clocks.
+        text: All clocks are synchronized to an approved time source.
+        offered: dwd detects clock skew between nodes. It does not set clocks.
       - paragraph: A.8.18
         also: [A.9.4.4]
-        title: Powerful tools
+        title: Privileged tools
         text: Tools that can bypass controls are tightly restricted.
       - paragraph: A.8.19
         also: [A.12.5.1, A.12.6.2]
@@ -390,47 +390,47 @@ groups:
       - paragraph: A.8.21
         also: [A.13.1.2]
         title: Network services
-        text: The security of network services is agreed and watched.
+        text: Security requirements for network services are agreed and monitored.
       - paragraph: A.8.22
         also: [A.13.1.3]
-        title: Separate networks
-        text: Networks keep groups of systems and users apart.
+        title: Network segmentation
+        text: Networks separate groups of systems and users.
       - paragraph: A.8.23
-        title: Filtering the web
+        title: Website filtering
         text: Access to harmful sites is limited.
       - paragraph: A.8.24
         also: [A.10.1.1, A.10.1.2]
         title: Cryptography
-        text: Rules say which cryptography is used, and how keys are managed.
+        text: Rules define which cryptography is used and how keys are managed.
         checks: [crypto.algorithms, crypto.key_age, transit.tls]
-        yours: Decide what is encrypted, rotate keys, and guard the nodes' key files.
+        yours: Decide what to encrypt, rotate keys, and protect the nodes' key files.
       - paragraph: A.8.25
         also: [A.14.2.1]
         title: Secure development
-        text: Development follows rules of security.
+        text: Development follows security rules.
       - paragraph: A.8.26
         also: [A.14.1.2, A.14.1.3]
-        title: Requirements of applications
+        title: Application requirements
         text: Security is specified before applications are built or bought.
       - paragraph: A.8.27
         also: [A.14.2.5]
         title: Secure design
-        text: Systems are designed by written principles of security.
+        text: System design follows documented security principles.
       - paragraph: A.8.28
         title: Secure code
-        text: Code is written by principles of security.
+        text: Code follows secure coding principles.
       - paragraph: A.8.29
         also: [A.14.2.8, A.14.2.9]
         title: Security tests
         text: Security is tested before software is accepted.
       - paragraph: A.8.30
         also: [A.14.2.7]
-        title: Development by others
+        title: Contracted development
         text: Development that is contracted out is directed and reviewed.
       - paragraph: A.8.31
         also: [A.12.1.4, A.14.2.6]
         title: Separate environments
-        text: Development, test and production are kept apart.
+        text: Development, test and production environments are separated.
       - paragraph: A.8.32
         also: [A.12.1.2, A.14.2.2, A.14.2.3, A.14.2.4]
         title: Changes
@@ -440,9 +440,9 @@ groups:
       - paragraph: A.8.33
         also: [A.14.3.1]
         title: Test data
-        text: Data for tests is chosen and protected with care.
+        text: Test data is carefully selected and protected.
       - paragraph: A.8.34
         also: [A.12.7.1]
-        title: Audits that do no harm
-        text: Tests by auditors on live systems are planned and agreed.
-        offered: The role auditor changes nothing, and reads no objects.
+        title: Safe audit testing
+        text: Audit tests on production systems are planned and agreed.
+        offered: The auditor role cannot make changes or read objects.

@@ -9,30 +9,30 @@ groups:
     controls:
       - paragraph: "1.1"
         title: Rules and roles
-        text: Procedures and duties for network security are written down and known.
+        text: Procedures and responsibilities for network security are documented and known.
       - paragraph: "1.2"
         title: Firewalls
-        text: Firewalls and the like are configured and kept up.
+        text: Firewalls and similar controls are configured and maintained.
       - paragraph: "1.3"
-        title: Traffic of the environment
-        text: Only needed traffic enters and leaves the cardholder data environment.
+        title: Traffic restrictions
+        text: Only necessary traffic enters and leaves the cardholder data environment.
       - paragraph: "1.4"
         title: Untrusted networks
         text: Connections from untrusted networks are controlled.
       - paragraph: "1.5"
-        title: Devices in both worlds
-        text: Devices that also reach untrusted networks are secured.
+        title: Dual-connected devices
+        text: Devices that also connect to untrusted networks are secured.
 
   - title: 2. Secure configuration
     controls:
       - paragraph: "2.1"
         title: Rules and roles
-        text: Procedures and duties for configuration are written down and known.
+        text: Procedures and responsibilities for configuration are documented and known.
       - paragraph: "2.2"
         title: Hardened systems
         text: Systems follow a hardened configuration, and are administered over encrypted connections.
         checks: [operations.changes, transit.tls]
-        yours: Define the baseline, and harden the nodes' machines.
+        yours: Define the baseline, and harden the node hosts.
       - paragraph: "2.3"
         title: Wireless
         text: Wireless networks are configured securely.
@@ -41,38 +41,38 @@ groups:
     controls:
       - paragraph: "3.1"
         title: Rules and roles
-        text: Procedures and duties for stored account data are written down and known.
+        text: Procedures and responsibilities for stored account data are documented and known.
       - paragraph: "3.2"
-        title: Keeping little
+        title: Data minimization
         text: Account data is kept only where and while it is needed.
         checks: [pan.detection]
-        yours: Set times of retention, dispose of data, and act on what is detected.
+        yours: Set retention periods, dispose of data, and act on detections.
         evidence: [disposals]
       - paragraph: "3.3"
         title: Authentication data
-        text: Track data, verification codes and PINs are not kept after authorisation.
+        text: Track data, verification codes and PINs are not kept after authorization.
       - paragraph: 3.4.1
         title: Masked card numbers
-        text: Card numbers are shown only in part.
+        text: Card numbers are masked when displayed.
         checks: [pan.masking]
         yours: Mask them in your applications. dwd returns objects as they were written.
       - paragraph: 3.4.2
-        title: No copying away
-        text: Remote users cannot copy card numbers elsewhere without leave.
+        title: Copy restrictions
+        text: Remote users cannot copy card numbers elsewhere without authorization.
         checks: [data.egress]
-        yours: Control what users do with what they read.
+        yours: Control what users do with the data they read.
       - paragraph: "3.5"
         title: Unreadable card numbers
         text: Stored card numbers cannot be read.
         checks: [rest.encryption]
-        yours: Ask your assessor whether encryption by the store is enough under 3.5.1.2.
+        yours: Ask your assessor whether storage-level encryption is sufficient under 3.5.1.2.
       - paragraph: "3.6"
         title: Protecting keys
-        text: The keys of stored account data are protected.
-        offered: dwd wraps the keys of objects in those of buckets, and those in the cluster's keyring.
+        text: The keys that encrypt stored account data are protected.
+        offered: dwd wraps object keys with bucket keys, and bucket keys with the cluster keyring.
       - paragraph: "3.7"
-        title: Life of keys
-        text: Keys are made, changed and retired by a procedure.
+        title: Key lifecycle
+        text: Keys are generated, rotated and retired according to a procedure.
         offered: dwd rotates its keyring (`dwctl keyring rotate`).
         evidence: [admin-acts]
 
@@ -80,27 +80,27 @@ groups:
     controls:
       - paragraph: "4.1"
         title: Rules and roles
-        text: Procedures and duties for transmission are written down and known.
+        text: Procedures and responsibilities for transmission are documented and known.
       - paragraph: 4.2.1
-        title: Strong encryption on the way
+        title: Strong encryption in transit
         text: Card numbers cross public networks only under strong cryptography.
         checks: [transit.tls, data.egress]
-        yours: Provide trusted certificates, and keep a list of them.
+        yours: Provide trusted certificates, and keep an inventory of them.
       - paragraph: 4.2.2
-        title: Mail and chat
+        title: Email and chat
         text: Card numbers in messages are encrypted.
 
   - title: 5. Malware
     controls:
       - paragraph: "5.1"
         title: Rules and roles
-        text: Procedures and duties for defence against malware are written down and known.
+        text: Procedures and responsibilities for malware defense are documented and known.
       - paragraph: "5.2"
-        title: Stopping malware
-        text: Malware is kept out, or found and removed.
+        title: Malware prevention
+        text: Malware is prevented, or detected and removed.
       - paragraph: "5.3"
-        title: Defences that run
-        text: Those defences are on, current and watched.
+        title: Active defenses
+        text: Anti-malware defenses are active, up to date and monitored.
       - paragraph: "5.4"
         title: Phishing
         text: Users are protected from phishing.
@@ -109,132 +109,132 @@ groups:
     controls:
       - paragraph: "6.1"
         title: Rules and roles
-        text: Procedures and duties for secure software are written down and known.
+        text: Procedures and responsibilities for secure software are documented and known.
       - paragraph: "6.2"
-        title: Own software
+        title: Custom software
         text: Your own software is developed securely.
       - paragraph: "6.3"
         title: Vulnerabilities
-        text: Software is listed, and its vulnerabilities are found, ranked and patched.
-        offered: dwd scans its own dependencies for advisories (`dwctl security scan`).
+        text: Software is inventoried, and its vulnerabilities are identified, ranked and patched.
+        offered: dwd scans its dependencies for known vulnerabilities (`dwctl security scan`).
         evidence: [scan, sbom]
       - paragraph: "6.4"
         title: Public web applications
-        text: Web applications that face the public are defended.
+        text: Public-facing web applications are protected.
       - paragraph: "6.5"
         title: Changes
         text: Changes to systems follow a secure procedure.
         checks: [operations.changes]
-        yours: Approve and test changes, and keep test systems apart.
+        yours: Approve and test changes, and keep test systems separate.
 
   - title: 7. Need to know
     controls:
       - paragraph: "7.1"
         title: Rules and roles
-        text: Procedures and duties for access are written down and known.
+        text: Procedures and responsibilities for access are documented and known.
       - paragraph: 7.2.1
-        title: Model of access
-        text: A model says which role needs which access.
+        title: Access model
+        text: An access model defines the access that each role needs.
       - paragraph: 7.2.2
         title: Least privilege
-        text: Users get only the rights that their job needs.
+        text: Users get only the privileges that their job requires.
         checks: [access.least_privilege]
-        yours: Write the policies of buckets.
+        yours: Write bucket policies.
       - paragraph: 7.2.3
         title: Approval
-        text: Somebody with authority approves rights.
+        text: Authorized personnel approve privileges.
       - paragraph: 7.2.4
-        title: Review of users
+        title: User reviews
         text: Users and their rights are reviewed at least twice a year.
         checks: [access.review]
-        yours: Judge each line of a review.
+        yours: Evaluate each entry in an access review.
       - paragraph: 7.2.5
-        title: Accounts of programs
-        text: Accounts of programs have few rights, and are reviewed too.
+        title: Application accounts
+        text: Application accounts have minimal privileges and are also reviewed.
         checks: [access.least_privilege, access.review]
-        yours: Give each program an account of its own.
+        yours: Give each application its own account.
       - paragraph: 7.2.6
-        title: Queries of card data
+        title: Card data queries
         text: Only administrators query stored card data directly.
       - paragraph: "7.3"
-        title: Denied unless allowed
-        text: A system enforces the rights, and denies whatever was not allowed.
+        title: Deny by default
+        text: An access control system enforces privileges and denies access by default.
         checks: [access.anonymous, access.least_privilege]
-        yours: Do the same on the nodes' machines.
+        yours: Do the same on the node hosts.
 
   - title: 8. Identity and authentication
     controls:
       - paragraph: "8.1"
         title: Rules and roles
-        text: Procedures and duties for identities are written down and known.
+        text: Procedures and responsibilities for identities are documented and known.
       - paragraph: 8.2.1
-        title: Own identity
-        text: Each user has an identity of their own.
+        title: Unique identity
+        text: Each user has a unique identity.
         checks: [access.unique_user]
-        yours: Establish a person's identity before you give them a key.
+        yours: Verify a person's identity before you issue a key.
       - paragraph: 8.2.2
         title: No shared accounts
-        text: Shared accounts are a recorded exception.
+        text: Shared accounts are used only as a documented exception.
         checks: [access.unique_user]
-        yours: See that nobody passes a key on.
+        yours: Ensure that keys are not shared.
       - paragraph: 8.2.3
         title: Credentials per customer
-        text: A provider uses other credentials at each customer.
+        text: A provider uses different credentials for each customer.
         applies: You are a service provider with remote access to customers.
       - paragraph: 8.2.4
-        title: Changes of accounts
+        title: Account changes
         text: Accounts are added, changed and removed only with approval.
         checks: [operations.changes]
         yours: Approve the changes. dwd records who made them.
       - paragraph: 8.2.5
-        title: People who left
-        text: Those who leave lose their access at once.
+        title: Departed users
+        text: Access is revoked immediately when a user leaves.
       - paragraph: 8.2.6
         title: Unused accounts
         text: Accounts that were unused for 90 days are disabled.
-        offered: What nobody attests in a review expires. dwd does not disable accounts for being unused.
+        offered: Access that is not attested in a review expires. dwd does not disable accounts for inactivity.
         evidence: [access-reviews]
       - paragraph: 8.2.7
-        title: Accounts of third parties
-        text: Third parties have remote access only while they need it, and are watched.
+        title: Third-party accounts
+        text: Third parties have remote access only while they need it, and are monitored.
       - paragraph: 8.2.8
         title: Idle sessions
         text: A session that was idle for 15 minutes needs a new sign-in.
         checks: [access.logoff]
         yours: >-
-          Lock workstations, and end the sessions of your applications. Signing in again takes only the key file or the
-          token that the idle terminal has, so dwd records the return and does not authenticate the person anew.
+          Lock workstations, and expire sessions in your applications. Signing in again needs only the key file or token
+          on the idle terminal, so dwd records the new sign-in but does not reauthenticate the person.
       - paragraph: "8.3"
         title: Strong authentication
-        text: Everybody authenticates, secrets travel encrypted, and repeated failures lock an account.
+        text: All users authenticate, secrets are encrypted in transit, and repeated failures lock an account.
         checks: [access.anonymous, access.lockout, transit.tls]
-        yours: Verify people before you replace their keys, and teach them to guard those.
+        yours: Verify a person's identity before you replace their key, and train users to protect their keys.
       - paragraph: "8.4"
-        title: Second factor
+        title: Multi-factor authentication
         text: Access to the environment needs more than one factor.
-        offered: dwd has no second factor. Put one in front of it.
+        offered: dwd has no multi-factor authentication. Enforce it in front of dwd.
       - paragraph: "8.5"
-        title: Sound second factors
-        text: The system of factors cannot be bypassed or replayed.
+        title: Secure multi-factor systems
+        text: Multi-factor authentication cannot be bypassed or replayed.
       - paragraph: "8.6"
-        title: Secrets of programs
-        text: Secrets of programs are not used by people, not written into code, and changed at intervals.
+        title: Application secrets
+        text: Application secrets are not used by people, are not hard-coded, and are rotated periodically.
 
   - title: 9. Physical access
     controls:
       - paragraph: "9.1"
         title: Rules and roles
-        text: Procedures and duties for physical access are written down and known.
+        text: Procedures and responsibilities for physical access are documented and known.
       - paragraph: "9.2"
         title: Entry
         text: Entry to rooms with card data is controlled.
       - paragraph: "9.3"
         title: Staff and visitors
-        text: Staff and visitors are authorised and tracked.
+        text: Staff and visitors are authorized and tracked.
       - paragraph: "9.4"
         title: Media
         text: Media with card data are stored, sent and destroyed securely.
-        offered: dwd disposes of objects and gives a certificate. It does not wipe disks.
+        offered: dwd disposes of objects and issues a certificate. It does not wipe disks.
         evidence: [disposals]
       - paragraph: "9.5"
         title: Card terminals
@@ -244,35 +244,35 @@ groups:
     controls:
       - paragraph: "10.1"
         title: Rules and roles
-        text: Procedures and duties for logging are written down and known.
+        text: Procedures and responsibilities for logging are documented and known.
       - paragraph: "10.2"
         title: What is logged
-        text: Logs tell who reached card data, what administrators did, and what was refused.
+        text: Logs record access to card data, administrator actions and denied requests.
         checks: [audit.access, operations.changes]
-        yours: Log the same on the machines and in your applications.
+        yours: Log the same events on the hosts and in your applications.
         evidence: [refusals, sign-ins]
       - paragraph: "10.3"
         title: Protected logs
-        text: Few can read the logs, and nobody can change or destroy them unnoticed.
+        text: Access to logs is restricted, and they cannot be changed or destroyed undetected.
         checks: [audit.retention]
-        yours: Anchor the trail outside the cluster, and verify it at intervals.
+        yours: Anchor the audit log outside the cluster, and verify it periodically.
       - paragraph: "10.4"
-        title: Reading the logs
-        text: Logs are reviewed daily, with tools, and what is odd is followed up.
-        offered: dwd watches for attacks at its doors, and locks attackers out (`dwctl security`).
+        title: Log review
+        text: Logs are reviewed daily with automated tools, and anomalies are investigated.
+        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
         evidence: [lockouts]
       - paragraph: "10.5"
-        title: Keeping the logs
-        text: Logs stay for a year, and the last three months are at hand.
+        title: Log retention
+        text: Logs are retained for a year, and the last three months are immediately available.
         checks: [audit.retention]
-        yours: Keep the logs of other systems as long.
+        yours: Retain the logs of other systems for the same period.
       - paragraph: "10.6"
         title: Clocks
         text: All systems have the same, correct time.
-        offered: dwd notices a node whose clock is wrong. It sets no clocks.
+        offered: dwd detects clock skew between nodes. It does not set clocks.
       - paragraph: "10.7"
-        title: Controls that fail
-        text: The failure of a security control is noticed and mended promptly.
+        title: Control failures
+        text: Failures of security controls are detected and fixed promptly.
         offered: A violated check raises an alert.
         evidence: [check-history]
 
@@ -280,50 +280,50 @@ groups:
     controls:
       - paragraph: "11.1"
         title: Rules and roles
-        text: Procedures and duties for testing are written down and known.
+        text: Procedures and responsibilities for testing are documented and known.
       - paragraph: "11.2"
         title: Rogue wireless
-        text: Unknown access points are found.
+        text: Unauthorized access points are detected.
       - paragraph: "11.3"
         title: Scans
-        text: Systems are scanned for vulnerabilities from inside and outside.
-        offered: dwd scans its own dependencies for advisories (`dwctl security scan`).
+        text: Systems are scanned for vulnerabilities internally and externally.
+        offered: dwd scans its dependencies for known vulnerabilities (`dwctl security scan`).
         evidence: [scan]
       - paragraph: "11.4"
         title: Penetration tests
-        text: Testers attack the environment at intervals.
+        text: Penetration tests are performed periodically.
       - paragraph: "11.5"
         title: Intrusions
-        text: Intrusions and unexpected changes of files are noticed.
-        offered: dwd watches for attacks at its doors, and locks attackers out (`dwctl security`).
+        text: Intrusions and unexpected file changes are detected.
+        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
         evidence: [lockouts]
       - paragraph: "11.6"
         title: Payment pages
-        text: Tampering with payment pages is noticed.
+        text: Tampering with payment pages is detected.
 
-  - title: 12. Policies and programmes
+  - title: 12. Policies and programs
     controls:
       - paragraph: "12.1"
         title: Security policy
-        text: There is a current policy of security, and people know it.
+        text: A current security policy exists and is known to staff.
       - paragraph: "12.2"
         title: Acceptable use
-        text: Rules say how technology may be used.
+        text: Rules define how technology can be used.
       - paragraph: "12.3"
         title: Risks
-        text: Risks to the environment are analysed and managed.
+        text: Risks to the environment are analyzed and managed.
       - paragraph: "12.4"
         title: Managing compliance
-        text: Somebody answers for compliance, and checks it.
+        text: Responsibility for compliance is assigned, and compliance is reviewed.
       - paragraph: "12.5"
         title: Scope
-        text: The scope is written down and confirmed.
+        text: The scope is documented and confirmed.
       - paragraph: "12.6"
         title: Awareness
-        text: Staff are taught security again and again.
+        text: Staff receive ongoing security training.
       - paragraph: "12.7"
         title: Screening
-        text: Staff are checked before they are hired.
+        text: Staff are screened before they are hired.
       - paragraph: "12.8"
         title: Providers
         text: The risks of service providers are managed.
@@ -333,6 +333,6 @@ groups:
         applies: You are a service provider.
       - paragraph: "12.10"
         title: Incidents
-        text: Incidents are answered at once, also card numbers where none should be.
+        text: Incidents get an immediate response, including card numbers found in unexpected locations.
         checks: [operations.incidents, pan.detection]
-        yours: Write and test the plan, and have people ready at all hours.
+        yours: Write and test the plan, and have staff on call at all times.

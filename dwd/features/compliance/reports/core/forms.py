@@ -28,9 +28,9 @@ _STATES = {state: state.value for state in State}
 _FINDINGS = _STATES | {State.ENFORCED: "in place", State.VIOLATED: "not in place", State.NOT_ASSESSED: "not tested"}
 _YOURS = "not assessed, yours"
 _MEANING = (
-    "A check is enforced while its probe finds nothing wrong and the cluster's own attempt at the forbidden thing was "
-    "refused. A control is as bad as its worst check, and a period as bad as its worst moment. A state covers only "
-    "dwd's part of a control; the rest is named as yours."
+    "A check is enforced when its probe finds no problem and its self-test, an attempt at the forbidden "
+    "action, was rejected. A control takes the state of its worst check, and a period takes its worst state "
+    "at any time. States cover only dwd's part of a control. Your responsibilities are marked as yours."
 )
 
 
@@ -63,7 +63,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
             _evidence(report),
             _blanks(form),
         ),
-        footer=f"{found.framework.label}, {report.period}. Input for an assessor; no attestation.",
+        footer=f"{found.framework.label}, {report.period}. Input for an assessor; not an attestation.",
     )
 
 
@@ -83,10 +83,10 @@ def _scope(report: Report, signer: str) -> Section:
     rows = (
         ("Standard", found.standard),
         ("Period", f"{report.period} ({_length(report.period)})"),
-        ("System", f"The storage cluster {origin.cluster}, which runs dwd {origin.version}"),
-        ("Scope now", found.scope),
+        ("System", f"Storage cluster {origin.cluster}, running dwd {origin.version}"),
+        ("Current scope", found.scope),
         ("Applies when", _usually_applies(report)),
-        ("Made", f"{format_time(origin.made_unix_ms)} for {origin.by}"),
+        ("Generated", f"{format_time(origin.made_unix_ms)} for {origin.by}"),
         ("Signed by", signer),
     )
     return Section("Scope", (16, 84), (), rows)
@@ -111,7 +111,7 @@ def _requirements(report: Report) -> Iterator[Section]:
         counts = Counter(one.status.state for one in some)
         rows.append((title, *(str(counts[state] or "-") for state in states)))
     head = ("Requirement", *(_FINDINGS[state].capitalize() for state in states))
-    note = "The figures count sections at the end of the period. What is in place is in place for dwd's part only."
+    note = 'The figures count sections at the end of the period. "In place" applies only to dwd\'s part.'
     yield Section("Findings by requirement", (40, 15, 15, 15, 15), head, rows, note=note)
 
 
@@ -127,8 +127,8 @@ def _exceptions(report: Report) -> Section:
         for (_, start, end, state, why), checks in sorted(alike.items())
     ]
     omitted = sum(one.exceptions_omitted for one in found.checks)
-    note = "These are the times in which a check was violated or could not be assessed." + _omitted(omitted)
-    head = ("State", "When", "Checks and controls", "Why")
+    note = "Periods in which a check was violated or could not be assessed." + _omitted(omitted)
+    head = ("State", "When", "Checks and controls", "Reason")
     return Section("Exceptions", (13, 23, 29, 35), head, rows or [("none", "", "", "")], note=note)
 
 
@@ -142,7 +142,7 @@ def _touched(checks: list[str], report: Report) -> str:
 
 def _gaps(report: Report) -> Section:
     rows = [(format_time(gap.from_unix_ms), format_time(gap.to_unix_ms), _length(gap)) for gap in report.gaps]
-    note = "Nothing was recorded of one or more checks in these times. They count as not assessed."
+    note = "No results were recorded for one or more checks in these periods. They count as not assessed."
     return Section("Gaps", (35, 35, 30), ("From", "To", "Length"), rows, note=note + _omitted(report.gaps_omitted))
 
 
@@ -180,7 +180,7 @@ def _finding(one: ControlResult, form: _Form, framework: Framework) -> tuple[str
         f"Over the period: {_course(one.course)}.",
         f"Checks: {', '.join(control.checks)}.",
         evidence,
-        f"Yours: {control.yours}",
+        f"Your responsibility: {control.yours}",
     )
 
 
@@ -191,7 +191,7 @@ def _checks(report: Report) -> Section:
         "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, and "
         "were not compared with the audit log."
     )
-    return Section("Checks", (25, 14, 61), ("Check", "At the end", "What it does, and where"), rows, note=note)
+    return Section("Checks", (25, 14, 61), ("Check", "At the end", "Description and implementation"), rows, note=note)
 
 
 def _check(one: CheckResult) -> str:
@@ -204,16 +204,16 @@ def _evidence(report: Report) -> Section:
     rows = [
         (
             one.name,
-            _lines(one.about, f"In a package: {one.path}", one.command),
-            _lines(*map(_sample, one.samples)) or "There is none.",
+            _lines(one.about, f"Path in the package: {one.path}", one.command),
+            _lines(*map(_sample, one.samples)) or "None.",
         )
         for one in report.assessment.evidence
     ]
     note = (
-        "Samples are the newest of the period, and not drawn at random. Acts of a canary are the cluster's self-tests. "
-        "An evidence package holds everything."
+        "Samples are the most recent in the period, not a random selection. Events from a canary are the "
+        "cluster's self-tests. An evidence package contains the complete data."
     )
-    return Section("Evidence", (15, 35, 50), ("Name", "What it is", "Samples"), rows, note=note)
+    return Section("Evidence", (15, 35, 50), ("Name", "Description", "Samples"), rows, note=note)
 
 
 def _sample(sample: Sample) -> str:
@@ -222,7 +222,7 @@ def _sample(sample: Sample) -> str:
 
 def _blanks(form: _Form) -> Section:
     rows = [(line, "") for line in form.to_complete]
-    return Section("For people to complete", (55, 45), (), rows, note="Software cannot give these statements.")
+    return Section("To be completed manually", (55, 45), (), rows, note="dwd cannot provide these statements.")
 
 
 def _course(course: PeriodResult) -> str:
@@ -244,7 +244,7 @@ def _length(period: Period) -> str:
 
 
 def _omitted(count: int) -> str:
-    return f" {count:,} more are left out here, and are in an evidence package." if count else ""
+    return f" {count:,} more are omitted here and included in an evidence package." if count else ""
 
 
 def _lines(*lines: str) -> str:
@@ -263,7 +263,7 @@ _FORMS = {
         ),
     ),
     Framework.PCI: _Form(
-        title="PCI-DSS, in the form of an AoC",
+        title="PCI-DSS, in AoC format",
         head=("Section", "Requirement", "Finding", "Basis"),
         words=_FINDINGS,
         opening=_requirements,
@@ -272,30 +272,30 @@ _FORMS = {
             "Cardholder data environment and its sites",
             "Third-party service providers",
             "Result of the assessment",
-            "Action plan for what is not in place",
+            "Action plan for requirements not in place",
             "Executive officer, date and signature",
             "Assessor, date and signature",
         ),
     ),
     Framework.SOC2: _Form(
-        title="SOC 2, in the form of Type II",
-        head=("Criterion", "What it asks", "Whole period", "Tests and results"),
+        title="SOC 2, in Type II format",
+        head=("Criterion", "Requirement", "Whole period", "Tests and results"),
         words=_STATES,
         to_complete=(
-            "Service organisation",
-            "Description of the system",
-            "Assertion of management",
-            "Opinion of the service auditor",
+            "Service organization",
+            "System description",
+            "Management's assertion",
+            "Service auditor's opinion",
         ),
     ),
     Framework.ISO27001: _Form(
-        title="ISO 27001, in the form of an SoA",
-        head=("Control", "What it asks", "State", "Implementation"),
+        title="ISO 27001, in SoA format",
+        head=("Control", "Requirement", "State", "Implementation"),
         words=_STATES,
         to_complete=(
-            "Organisation, and the scope of its ISMS",
-            "Reasons for including controls, from the treatment of risks",
-            "Controls that are excluded, with reasons (dwd excludes none)",
+            "Organization and ISMS scope",
+            "Justification for included controls, based on risk treatment",
+            "Excluded controls, with justification (dwd excludes none)",
             "Approval, date and version",
         ),
     ),

@@ -82,7 +82,7 @@ def changed(
     given = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
     given += [f"about {first_few(added, 2)}"] if added else []
     if not (text := "; ".join(filter(None, (change.note, *given)))):
-        raise InvalidArgument("incident.no_change", "that changes nothing", hint="give --note, or another option")
+        raise InvalidArgument("incident.no_change", "nothing to change", hint="pass --note or another option")
     incident = replace(
         incident,
         status=change.status or incident.status,
@@ -112,16 +112,22 @@ def _check(incident: Incident, timeline: Timeline, change: Change) -> None:
     check_line(change.cause, "the cause")
     check_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)
     if change.severity not in {"", *SEVERITIES}:
-        raise InvalidArgument("incident.severity", "there is no such severity", hint=f"say {', '.join(SEVERITIES)}")
+        raise InvalidArgument("incident.severity", "unknown severity", hint=f"use one of: {', '.join(SEVERITIES)}")
     if change.status not in {"", OPEN, CONTAINED, CLOSED}:
-        raise InvalidArgument("incident.status", "there is no such status", hint=f"say {OPEN} or {CONTAINED}")
+        raise InvalidArgument("incident.status", "unknown status", hint=f"use {OPEN} or {CONTAINED}")
     if incident.status == CLOSED:
-        raise Conflict("incident.closed", f"incident {incident.id} is closed", hint="open another that names it")
+        raise Conflict(
+            "incident.closed", f"incident {incident.id} is closed", hint="open a new incident that refers to it"
+        )
     if change.status == CLOSED and not change.cause.strip():
-        hint = f"say `dwctl incident close {incident.id} --cause TEXT`"
-        raise InvalidArgument("incident.no_cause", "an incident is closed only with its cause", hint=hint)
+        hint = f"run `dwctl incident close {incident.id} --cause TEXT`"
+        raise InvalidArgument("incident.no_cause", "a cause is required to close an incident", hint=hint)
     if len({*timeline.about, *change.about}) > SUBJECTS_MAX:
-        hint = "name the alerts that matter most"
-        raise InvalidArgument("incident.subjects", f"an incident is about at most {SUBJECTS_MAX} things", hint=hint)
+        hint = "specify only the most relevant alerts"
+        raise InvalidArgument("incident.subjects", f"an incident can have at most {SUBJECTS_MAX} subjects", hint=hint)
     if len(timeline.notes) >= NOTES_MAX and change.status != CLOSED:
-        raise Conflict("incident.full", f"an incident has {NOTES_MAX} notes at most", hint="close it, and open another")
+        raise Conflict(
+            "incident.full",
+            f"an incident can have at most {NOTES_MAX} notes",
+            hint="close the incident and open a new one",
+        )

@@ -9,7 +9,7 @@ from dwd.base.units import DAY_MS, format_time
 from dwd.features.compliance.reports.core.controls import Control
 
 DAYS_DEFAULT = 90
-NOTICE = "This is input for an assessor. It is no attestation, certification or opinion."
+NOTICE = "This is input for an assessor. It is not an attestation, certification or opinion."
 
 
 @frozen
@@ -142,6 +142,6 @@ def period_of(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
     end = min(to_ms or now_ms, now_ms)
     start = from_ms or max(0, end - DAYS_DEFAULT * DAY_MS)
     if not 0 <= start < end:
-        hint = f"give a --from that is before --to and before {format_time(now_ms)}"
-        raise InvalidArgument("compliance.period", "the period is empty, or has not begun", hint=hint)
+        hint = f"pass a --from time that is before both --to and {format_time(now_ms)}"
+        raise InvalidArgument("compliance.period", "the period is empty or in the future", hint=hint)
     return Period(from_unix_ms=start, to_unix_ms=end)

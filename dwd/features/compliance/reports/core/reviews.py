@@ -78,9 +78,9 @@ def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
     Admins of one kind expire only while another stays. Choosing one survivor among them could keep the wrong one.
     """
     if entry.holder == EVERYONE:
-        return "only a change of the bucket's policy or list ends it"
+        return "it can only be removed by changing the bucket policy or ACL"
     if entry.admin and not any(one.admin and one.kind == entry.kind and one.holder != entry.holder for one in staying):
-        return f"no other {entry.kind} would stay admin"
+        return f"no other admin {entry.kind} would remain"
     return ""
 
 
@@ -90,7 +90,7 @@ def decisions_when_due(entries: Sequence[Entry], accounts: Iterable[Entry]) -> d
     admins = [one for one in accounts if one.admin and (one.holder, one.created) not in leaving]
     reasons = {one.holder: reason_to_spare(one, admins) for one in entries if one.decision in UNDECIDED}
     return {
-        holder: (Decision.SPARED, why) if why else (Decision.EXPIRING, "nobody attested it in time")
+        holder: (Decision.SPARED, why) if why else (Decision.EXPIRING, "not attested in time")
         for holder, why in reasons.items()
     }
 
@@ -100,13 +100,13 @@ def finding_of(reviews: Iterable[Review], *, interval_ms: int, now_ms: int) -> C
     last = None
     for review in reviews:
         if review.stage is Stage.OPEN and now_ms >= review.due_unix_ms:
-            why = f"the access review {review.id} is overdue"
+            why = f"access review {review.id} is overdue"
             return violation(why, "see `dwctl compliance review list`")
         last = review if review.stage is Stage.FINISHED else last
-    hint = "hold one: `dwctl compliance review open`"
+    hint = "start one with `dwctl compliance review open`"
     if last is None:
-        return CheckFinding(state=State.NOT_ASSESSED, why="no access review has been finished", hint=hint)
+        return CheckFinding(state=State.NOT_ASSESSED, why="no access review has been completed", hint=hint)
     if now_ms - last.ended_unix_ms > interval_ms:
-        why = f"no access review has been finished since {format_time(last.ended_unix_ms)}"
+        why = f"no access review has been completed since {format_time(last.ended_unix_ms)}"
         return violation(why, hint)
     return None

@@ -15,37 +15,37 @@ FORGOTTEN_MS = 3_600_000
 
 @check(
     "no-redundancy",
-    "A bucket survives less than it could or should",
-    "The loss of a disk or a node can lose its objects.",
+    "A bucket has insufficient redundancy",
+    "A disk or node failure can cause data loss.",
     Source.CONTROL,
 )
 def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
     for bucket in facts.buckets:
         if bucket.shortfall:
-            evidence = f"its profile {bucket.profile} {bucket.shortfall}"
+            evidence = f"profile {bucket.profile} {bucket.shortfall}"
             yield warning(f"bucket {bucket.name}", evidence, f"dwctl profile explain {bucket.name}")
         elif not bucket.survives_devices and len(facts.devices) > 1:
-            evidence = f"its profile {bucket.profile} survives the loss of no device"
+            evidence = f"profile {bucket.profile} cannot tolerate any device failure"
             yield warning(f"bucket {bucket.name}", evidence, f"dwctl bucket set-profile {bucket.name} auto")
 
 
 @check(
     "survival-goal",
-    "A survival goal is not kept",
-    "The loss that the bucket is meant to survive would stop it.",
+    "A survival goal is not met",
+    "A failure that the bucket should tolerate would make it unavailable.",
     Source.GOALS,
 )
 def survival_goal(facts: Facts) -> Iterator[DoctorFinding]:
     for missed in facts.missed_goals:
-        found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not kept")
-        evidence = f"its goal {missed.goal} is {state}: {missed.reason}"
+        found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not met")
+        evidence = f"goal {missed.goal} is {state}: {missed.reason}"
         yield found(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
 
 
 @check(
     "paused-worker",
-    "Background work is paused",
-    "What the worker repairs, collects or watches piles up.",
+    "A background worker is paused",
+    "The worker's repair, cleanup or monitoring tasks are building up.",
     Source.WORKERS,
 )
 def paused_worker(facts: Facts) -> Iterator[DoctorFinding]:
@@ -55,7 +55,12 @@ def paused_worker(facts: Facts) -> Iterator[DoctorFinding]:
             yield (critical if worker.name in REPAIRING else warning)(worker.node, f"{worker.name} is paused", command)
 
 
-@check("failing-worker", "Background work fails", "Its work stays undone until the cause is gone.", Source.WORKERS)
+@check(
+    "failing-worker",
+    "A background worker is failing",
+    "Its tasks are not done until the cause is fixed.",
+    Source.WORKERS,
+)
 def failing_worker(facts: Facts) -> Iterator[DoctorFinding]:
     for worker in facts.workers:
         if worker.error and not worker.paused:
@@ -64,8 +69,8 @@ def failing_worker(facts: Facts) -> Iterator[DoctorFinding]:
 
 @check(
     "stuck-job",
-    "An old job is paused or blocked",
-    "What it began stays half done, and jobs that need the same things wait.",
+    "A job has been paused or blocked for a long time",
+    "Its work is incomplete, and jobs that need the same resources must wait.",
     Source.CONTROL,
 )
 def stuck_job(facts: Facts) -> Iterator[DoctorFinding]:
@@ -74,20 +79,22 @@ def stuck_job(facts: Facts) -> Iterator[DoctorFinding]:
             evidence = f"{job.kind} has been paused for {format_duration(rested / 1000)}"
             yield warning(job.id, evidence, f"dwctl job resume {job.id}")
         elif job.blocker and (age := facts.now_ms - job.created_ms) > FORGOTTEN_MS:
-            evidence = f"{job.kind} began {format_duration(age / 1000)} ago, and waits for: {job.blocker}"
+            evidence = f"{job.kind} started {format_duration(age / 1000)} ago and is waiting for {job.blocker}"
             yield advice(job.id, evidence, f"dwctl why {job.id}")
 
 
 @check(
     "layout-not-applied",
-    "A layout waits for an operator",
-    "New devices stay empty, and devices that left keep their share.",
+    "A staged layout has not been applied",
+    "New devices stay empty, and removed devices are still assigned data.",
     Source.CONTROL,
 )
 def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
     if facts.staged_layout_ms and facts.now_ms - facts.staged_layout_ms > FORGOTTEN_MS:
         since = format_duration((facts.now_ms - facts.staged_layout_ms) / 1000)
-        yield warning("cluster", f"automatic layouts are off, and one was staged {since} ago", "dwctl layout apply")
+        yield warning(
+            "cluster", f"automatic layouts are off, and a layout was staged {since} ago", "dwctl layout apply"
+        )
 
 
 CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied)

@@ -26,22 +26,22 @@ SCRUB_PERIODS_MAX = 2
 
 @check(
     "slow-sync",
-    "A disk is slow to make writes durable",
-    "Every write that goes to this disk waits that long.",
+    "A disk has high sync latency",
+    "Every write to this disk is delayed by the sync.",
     Source.MACHINES,
 )
 def slow_sync(facts: Facts) -> Iterator[DoctorFinding]:
     for node, disk in _disks(facts):
         if disk.sync_seconds is not None and disk.sync_seconds > SYNC_SECONDS_MAX:
             took, limit = format_duration(disk.sync_seconds), format_duration(SYNC_SECONDS_MAX)
-            evidence = f"fdatasync takes {took} in {disk.path}; a sound disk stays below {limit}"
+            evidence = f"fdatasync takes {took} in {disk.path}; a healthy disk takes less than {limit}"
             yield warning(node, evidence, f"dwctl debug perf --node {node} --only disk")
 
 
 @check(
     "scheduler",
-    "A disk has the wrong I/O scheduler",
-    "Syncs of clients wait behind repair and scrubbing.",
+    "A disk uses an unsuitable I/O scheduler",
+    "Client syncs queue behind repair and scrub I/O.",
     Source.MACHINES,
 )
 def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
@@ -59,22 +59,22 @@ def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
 @check(
     "disk-full",
     "A disk is nearly full",
-    "A full device takes neither writes nor repairs. A node with a full data directory stops voting.",
+    "A full device accepts no writes or repairs. A node with a full data directory stops voting.",
     Source.MACHINES,
 )
 def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
     for node, disk in _disks(facts):
         share = 1 - disk.free / disk.total if disk.total else 0.0
         if share >= FULL_WARNING:
-            evidence = f"{disk.path} is {share:.0%} full, with {format_bytes(disk.free)} left"
+            evidence = f"{disk.path} is {share:.0%} full, with {format_bytes(disk.free)} free"
             command = f"du -xh --max-depth=1 {disk.path} # on {node}" if disk.holds_log else "dwctl node join-token"
             yield (critical if share >= FULL_CRITICAL else warning)(node, evidence, command)
 
 
 @check(
     "file-system",
-    "Data lies on a file system that may not keep it",
-    "Acknowledged writes can vanish at a restart, or with the container or the file server.",
+    "Data is stored on a file system that may not be durable",
+    "Acknowledged writes can be lost on a restart, or when the container or file server is lost.",
     Source.MACHINES,
 )
 def file_system(facts: Facts) -> Iterator[DoctorFinding]:
@@ -84,13 +84,13 @@ def file_system(facts: Facts) -> Iterator[DoctorFinding]:
         if kind in VOLATILE or kind == "overlay" or kind.startswith(REMOTE):
             found = advice if trial else critical if kind in VOLATILE else warning
             command = f"dwctl node replace {node} NEW # with a node on local ext4 or XFS"
-            yield found(node, f"{disk.path} lies on {kind}", command)
+            yield found(node, f"{disk.path} is on {kind}", command)
 
 
 @check(
     "shared-disk",
-    "Several devices lie on one disk",
-    "They fail together, and their free space is counted several times.",
+    "Several devices share one disk",
+    "The devices fail together, and their free space is counted more than once.",
     Source.MACHINES,
 )
 def shared_disk(facts: Facts) -> Iterator[DoctorFinding]:
@@ -103,14 +103,14 @@ def shared_disk(facts: Facts) -> Iterator[DoctorFinding]:
             if len(sharing) > 1:
                 command = "dwctl device drain DEVICE # all but one of them"
                 yield (advice if machine.loopback else warning)(
-                    machine.node, f"{name} holds {first_few(sharing)}", command
+                    machine.node, f"{name} contains {first_few(sharing)}", command
                 )
 
 
 @check(
     "silent-device",
-    "A device or disk does not serve",
-    "Reads must decode around it, and writes lend its fragments to other devices.",
+    "A device or disk is unavailable",
+    "Reads must reconstruct its data, and writes hand its fragments off to other devices.",
     Source.DEVICES,
     Source.MACHINES,
 )
@@ -120,7 +120,7 @@ def silent_device(facts: Facts) -> Iterator[DoctorFinding]:
             evidence = f"device {device.id} is {device.state}" + (f": {device.reason}" if device.reason else "")
             yield critical(device.node, evidence, f"dwctl why {device.id}")
         elif device.avoided_by:
-            evidence = f"device {device.id} answers {first_few(device.avoided_by)} slowly or not at all"
+            evidence = f"device {device.id} is slow or unresponsive, as seen from {first_few(device.avoided_by)}"
             yield warning(device.node, evidence, f"dwctl debug perf --node {device.node}")
     for machine in facts.machines:
         for disk in machine.disks:
@@ -128,25 +128,30 @@ def silent_device(facts: Facts) -> Iterator[DoctorFinding]:
                 yield critical(machine.node, f"{disk.path}: {disk.error}", f"dmesg --level err # on {machine.node}")
 
 
-@check("device-errors", "A device reports errors", "Disks that begin to err often fail soon.", Source.DEVICES)
+@check(
+    "device-errors",
+    "A device is reporting errors",
+    "Disks that report errors often fail soon afterwards.",
+    Source.DEVICES,
+)
 def device_errors(facts: Facts) -> Iterator[DoctorFinding]:
     for device in facts.devices:
         if device.errors and device.state not in SILENT:
-            evidence = f"device {device.id} had {counted(device.errors, 'error')} since its daemon started"
+            evidence = f"device {device.id} has had {counted(device.errors, 'error')} since the daemon started"
             yield warning(device.node, evidence, f"dwctl device drain {device.id}")
 
 
 @check(
     "scrub-late",
-    "A device has not been scrubbed in time",
-    "Rot stays hidden until a repair needs the rotten fragment.",
+    "A device is overdue for a scrub",
+    "Corruption stays undetected until a repair needs the corrupt fragment.",
     Source.DEVICES,
 )
 def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
     for device in facts.devices:
         if device.unscrubbed_days > SCRUB_PERIODS_MAX * facts.scrub_period_days:
-            began = f"the last pass over device {device.id} began {device.unscrubbed_days:.0f} days ago"
-            evidence = f"{began}; the period is {facts.scrub_period_days:g} days"
+            began = f"the last scrub of device {device.id} started {device.unscrubbed_days:.0f} days ago"
+            evidence = f"{began}; the scrub period is {facts.scrub_period_days:g} days"
             yield warning(device.node, evidence, f"dwctl scrub start --device {device.id}")
 
 

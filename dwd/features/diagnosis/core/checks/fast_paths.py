@@ -12,29 +12,34 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.core.machine import Machine
 
 _REINSTALL = "pip install --force-reinstall --no-deps --only-binary :all:"
-_FILE_SYSTEM = "findmnt --target DIRECTORY # XFS and btrfs have it, from Linux 4.14 and glibc 2.26 on"
+_FILE_SYSTEM = "findmnt --target DIRECTORY # supported by XFS and btrfs with Linux 4.14+ and glibc 2.26+"
 EFFECTS: Mapping[str, tuple[str, str]] = {
     Fallback.CACHED_READS: ("reads of cached data go through a thread", _FILE_SYSTEM),
-    Fallback.FALLOCATE: ("space for the journal is reserved by writing zeros", _FILE_SYSTEM),
-    Fallback.REFLINKS: ("the checks before an upgrade copy the databases", _FILE_SYSTEM),
+    Fallback.FALLOCATE: ("journal space is reserved by writing zeros", _FILE_SYSTEM),
+    Fallback.REFLINKS: ("upgrade preflight checks make full copies of the databases", _FILE_SYSTEM),
     Fallback.DROP_CACHE: ("a scrub may verify the page cache instead of the disk", _FILE_SYSTEM),
-    Fallback.GATHERED_WRITES: ("every write is copied once more", "apt-get install python3 # or another build"),
-    Fallback.ERASURE_CODING: ("erasure coding takes several times as long", f"{_REINSTALL} pyeclib"),
-    Fallback.CRC32C: ("the checksums of stored data are computed in Python", f"{_REINSTALL} google-crc32c"),
-    Fallback.CRC64: ("the CRC64NVME checksums of uploads are computed in Python", f"{_REINSTALL} pyeclib"),
+    Fallback.GATHERED_WRITES: ("every write needs an extra copy", "apt-get install python3 # or another build"),
+    Fallback.ERASURE_CODING: ("erasure coding is several times slower", f"{_REINSTALL} pyeclib"),
+    Fallback.CRC32C: ("checksums of stored data are computed in Python", f"{_REINSTALL} google-crc32c"),
+    Fallback.CRC64: ("CRC64NVME checksums of uploads are computed in Python", f"{_REINSTALL} pyeclib"),
     Fallback.PROTOBUF: ("messages are encoded in Python", f"{_REINSTALL} protobuf"),
-    Fallback.MALLOC_TRIM: ("freed memory goes back to the system late", "ldd --version # glibc 2.33 has it"),
-    Fallback.TCP_INFO: ("a client that reads very slowly is taken for silent", "uname -r # Linux 4.1 has it"),
+    Fallback.MALLOC_TRIM: ("freed memory is returned to the system late", "ldd --version # requires glibc 2.33"),
+    Fallback.TCP_INFO: ("a client that reads very slowly is treated as unresponsive", "uname -r # requires Linux 4.1"),
     Fallback.LANDLOCK: (
         "only a daemon that runs as root can hide its files from SQL queries",
-        "cat /sys/kernel/security/lsm # Linux 5.13 has it, if this list names it",
+        "cat /sys/kernel/security/lsm # requires Linux 5.13 and landlock in this list",
     ),
 }
 """What each fallback costs, and the command that helps."""
-_OF_A_LATER_RELEASE = ("a fallback is in use", "dwctl upgrade status # a later release names it")
+_OF_A_LATER_RELEASE = ("a fallback is in use", "dwctl upgrade status # a newer release reports the details")
 
 
-@check("fast-path", "A fast path is off", "The node uses a fallback, which is slower or does less.", Source.MACHINES)
+@check(
+    "fast-path",
+    "A fast path is unavailable",
+    "The node uses a fallback that is slower or has fewer features.",
+    Source.MACHINES,
+)
 def fast_path(facts: Facts) -> Iterator[DoctorFinding]:
     places: defaultdict[str, list[str]] = defaultdict(list)
     for machine in facts.machines:
@@ -42,7 +47,7 @@ def fast_path(facts: Facts) -> Iterator[DoctorFinding]:
             places[name].append(place)
     for name, where in places.items():
         effect, command = EFFECTS.get(name, _OF_A_LATER_RELEASE)
-        yield advice(name, f"it is off on {first_few(where)}, so {effect}", command)
+        yield advice(name, f"unavailable on {first_few(where)}, so {effect}", command)
 
 
 def _fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:

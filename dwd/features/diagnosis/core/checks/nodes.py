@@ -26,35 +26,37 @@ SETTINGS = (*ALIKE, LOG_LEVEL)
 
 @check(
     "node-down",
-    "A node does not answer",
-    "Its copies and votes are missing, so the cluster survives one loss less.",
+    "A node is down",
+    "Its data and Raft votes are unavailable, so the cluster tolerates one fewer failure.",
     Source.STATUS,
 )
 def node_down(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.nodes:
         if not node.up:
-            found, expected = (advice, "; it is in maintenance") if node.in_maintenance else (warning, "")
+            found, expected = (advice, "; the node is in maintenance") if node.in_maintenance else (warning, "")
             yield found(
-                node.name, f"{facts.asked} gets no answer at {node.address}{expected}", f"dwctl why {node.name}"
+                node.name, f"{facts.asked} gets no response from {node.address}{expected}", f"dwctl why {node.name}"
             )
 
 
 @check(
     "failed-over",
-    "A running node has not been returned",
-    "It serves no clients and leads no group, so the others carry its share.",
+    "A running node is still failed over",
+    "The node serves no clients and leads no groups, so the other nodes carry its load.",
     Source.STATUS,
 )
 def failed_over(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.nodes:
         if node.up and node.failed_over and not node.in_maintenance:
-            yield advice(node.name, "it answers, and is failed over", f"dwctl failover node {node.name} --return")
+            yield advice(
+                node.name, "the node is up but has not been failed back", f"dwctl failover node {node.name} --return"
+            )
 
 
 @check(
     "unreachable-node",
-    "A running node cannot be called by another",
-    "Writes go to other devices, and elections may never end.",
+    "A running node is unreachable from another node",
+    "Writes go to other devices, and elections may never complete.",
     Source.MACHINES,
 )
 def unreachable_node(facts: Facts) -> Iterator[DoctorFinding]:
@@ -64,26 +66,26 @@ def unreachable_node(facts: Facts) -> Iterator[DoctorFinding]:
             if peer in running:
                 host, _, port = running[peer].rpartition(":")
                 command = f"nc -vz {host.strip('[]')} {port} # on {machine.node}; open the port"
-                yield critical(machine.node, f"it cannot call {peer} at {running[peer]}: {error}", command)
+                yield critical(machine.node, f"cannot reach {peer} at {running[peer]}: {error}", command)
 
 
 @check(
     "broken-link",
-    "A node reaches another only through a third",
-    "Their traffic is slower and loads the third node. Losing that one may cut them apart.",
+    "Traffic between two nodes is relayed through a third",
+    "The traffic is slower and adds load to the relay node. If the relay fails, the two nodes may be partitioned.",
     Source.MACHINES,
 )
 def broken_link(facts: Facts) -> Iterator[DoctorFinding]:
     for machine in facts.machines:
         for peer, via in machine.detours.items():
             if via:
-                yield warning(machine.node, f"it reaches {peer} only through {via}", "dwctl node links")
+                yield warning(machine.node, f"can reach {peer} only through {via}", "dwctl node links")
 
 
 @check(
     "wrong-mtu",
-    "Large packets between two nodes get lost",
-    "The nodes send small packets instead, which is slower. Clients and other programs on that link hang.",
+    "Large packets between two nodes are dropped",
+    "The nodes fall back to small packets, which is slower. Clients and other programs on that link hang.",
     Source.MACHINES,
 )
 def wrong_mtu(facts: Facts) -> Iterator[DoctorFinding]:
@@ -91,28 +93,28 @@ def wrong_mtu(facts: Facts) -> Iterator[DoctorFinding]:
     for machine in facts.machines:
         for peer, via in machine.detours.items():
             if not via:
-                command = f"tracepath {hosts.get(peer, peer)} # on {machine.node}; lower its MTU to that of the path"
-                yield warning(machine.node, f"only small packets reach {peer} and come back", command)
+                command = f"tracepath {hosts.get(peer, peer)} # on {machine.node}; lower its MTU to the path MTU"
+                yield warning(machine.node, f"only small packets complete the round trip to {peer}", command)
 
 
 @check(
     "unreachable-port",
-    "A port for clients takes no connection",
-    "Clients, probes or scrapers that are sent there fail.",
+    "A client port is not accepting connections",
+    "Clients, health probes and scrapers that use this port fail.",
     Source.PORTS,
 )
 def unreachable_port(facts: Facts) -> Iterator[DoctorFinding]:
     running = {node.name for node in facts.nodes if node.up}
     for port in facts.closed_ports:
         if port.node in running:
-            evidence = f"{facts.asked} cannot connect to its {port.listener} port {port.address}: {port.error}"
-            yield warning(port.node, evidence, f"dwctl config show {port.node} # see [listen], then the firewall")
+            evidence = f"{facts.asked} cannot connect to the {port.listener} port {port.address}: {port.error}"
+            yield warning(port.node, evidence, f"dwctl config show {port.node} # check [listen], then the firewall")
 
 
 @check(
     "clock",
-    "A clock is wrong",
-    f"Beyond {OFF_MS:.0f} ms the node leads no group. Beyond 15 minutes it refuses S3 signatures.",
+    "A node has clock skew",
+    f"Above {OFF_MS:.0f} ms, the node cannot lead any group. Above 15 minutes, it rejects S3 signatures.",
     Source.STATUS,
 )
 def clock(facts: Facts) -> Iterator[DoctorFinding]:
@@ -121,14 +123,14 @@ def clock(facts: Facts) -> Iterator[DoctorFinding]:
         if off * 1000 > RIGHT_MS:
             found = critical if off * 1000 > OFF_MS else warning
             way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
-            evidence = f"its clock is {format_duration(off)} {way} the others"
+            evidence = f"the clock is {format_duration(off)} {way} the other nodes"
             yield found(node.name, evidence, f"timedatectl set-ntp true # on {node.name}")
 
 
 @check(
     "settings-differ",
-    "Nodes disagree on a setting",
-    "The cluster behaves differently according to which node leads or answers.",
+    "A setting differs between nodes",
+    "The cluster's behavior depends on which node is the leader or serves the request.",
     Source.MACHINES,
 )
 def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
@@ -136,13 +138,13 @@ def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
         values = {one.node: one.settings[key] or '""' for one in facts.machines if key in one.settings}
         if spread := nodes_by_value(values):
             odd = min(values, key=lambda node: list(values.values()).count(values[node]))
-            yield warning(key, spread, f"dwctl config show {odd} # mend its dwd.toml, and restart it")
+            yield warning(key, spread, f"dwctl config show {odd} # fix its dwd.toml and restart it")
 
 
 @check(
     "debug-log",
-    "A node logs at the level debug",
-    "Logging takes processor time from requests and fills the disk.",
+    "Debug logging is enabled on a node",
+    "Debug logging takes CPU time from requests and fills the disk.",
     Source.MACHINES,
 )
 def debug_log(facts: Facts) -> Iterator[DoctorFinding]:

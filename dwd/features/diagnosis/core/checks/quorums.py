@@ -14,53 +14,57 @@ SAFE_VOTERS = 3
 """The fewest voters, or zones, of which one may be lost."""
 
 
-@check("no-leader", "A group has no leader", "Every request that needs the group is refused.", Source.STATUS)
+@check("no-leader", "A Raft group has no leader", "All requests that need the group are rejected.", Source.STATUS)
 def no_leader(facts: Facts) -> Iterator[DoctorFinding]:
     up = {node.name for node in facts.nodes if node.up}
     for group in facts.groups:
         if not group.has_leader:
             answering = sum(voter in up for voter in group.voters)
-            evidence = f"{answering} of its {len(group.voters)} voters answer"
+            evidence = f"{answering} of {len(group.voters)} voters are reachable"
             if answering >= majority(len(group.voters)):
                 yield critical(f"group {group.group}", evidence, "dwctl raft status")
             else:
-                yield critical(f"group {group.group}", evidence, "dwctl cluster recover plan # if they are lost")
+                yield critical(
+                    f"group {group.group}",
+                    evidence,
+                    "dwctl cluster recover plan # only if the other voters are permanently lost",
+                )
 
 
 @check(
     "few-voters",
-    "A group has fewer than three voters",
-    "The loss of one node stops the group.",
+    "A Raft group has fewer than three voters",
+    "A single node failure makes the group unavailable.",
     Source.STATUS,
 )
 def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
     if 0 < len(facts.nodes) < SAFE_VOTERS:
-        evidence = f"it has {counted(len(facts.nodes), 'node')}"
+        evidence = f"only {counted(len(facts.nodes), 'node')}"
         yield advice("cluster", evidence, "dwctl node join-token # add nodes until there are three")
         return
     for group in facts.groups:
         if 0 < len(group.voters) < SAFE_VOTERS:
-            evidence = f"it has {counted(len(group.voters), 'voter')} among {len(facts.nodes)} nodes"
+            evidence = f"only {counted(len(group.voters), 'voter')} in a cluster of {len(facts.nodes)} nodes"
             yield warning(f"group {group.group}", evidence, f"dwctl raft member auto {group.group}")
 
 
 @check(
     "even-voters",
-    "A group has an even number of voters",
-    "It survives no more losses than with one voter less, and each commit waits for one more.",
+    "A Raft group has an even number of voters",
+    "The extra voter adds no fault tolerance, and each commit waits for one more acknowledgment.",
     Source.STATUS,
 )
 def even_voters(facts: Facts) -> Iterator[DoctorFinding]:
     for group in facts.groups:
         if len(group.voters) > SAFE_VOTERS and len(group.voters) % 2 == 0:
-            evidence = f"it has {len(group.voters)} voters: {first_few(group.voters)}"
+            evidence = f"{len(group.voters)} voters: {first_few(group.voters)}"
             yield warning(f"group {group.group}", evidence, f"dwctl raft member auto {group.group}")
 
 
 @check(
     "one-zone",
-    "The nodes stand in fewer than three zones",
-    "The loss of one room or power feed can stop the cluster.",
+    "The nodes are in fewer than three zones",
+    "The failure of one server room or power feed can make the cluster unavailable.",
     Source.STATUS,
 )
 def one_zone(facts: Facts) -> Iterator[DoctorFinding]:
@@ -68,13 +72,13 @@ def one_zone(facts: Facts) -> Iterator[DoctorFinding]:
     if len(facts.nodes) >= SAFE_VOTERS > len(zones):
         evidence = "; ".join(f"zone {zone} has {counted(count, 'node')}" for zone, count in zones.most_common())
         found = warning if len(zones) == 1 else advice
-        yield found("cluster", evidence, "dwctl layout show # each node names its zone in [node] zone")
+        yield found("cluster", evidence, "dwctl layout show # set each node's zone with [node] zone")
 
 
 @check(
     "voters-in-one-zone",
-    "A group needs the voters of one zone",
-    "The loss of that zone stops the group, although the cluster has enough zones to survive it.",
+    "The quorum of a Raft group depends on one zone",
+    "If that zone fails, the group loses quorum, although the cluster has enough zones to avoid this.",
     Source.STATUS,
 )
 def voters_in_one_zone(facts: Facts) -> Iterator[DoctorFinding]:
@@ -85,14 +89,14 @@ def voters_in_one_zone(facts: Facts) -> Iterator[DoctorFinding]:
         voters = len(group.voters)
         for zone, count in Counter(zone_of[voter] for voter in group.voters if voter in zone_of).items():
             if voters >= SAFE_VOTERS and voters - count < majority(voters):
-                evidence = f"{count} of its {voters} voters stand in zone {zone}"
+                evidence = f"{count} of {voters} voters are in zone {zone}"
                 yield warning(f"group {group.group}", evidence, f"dwctl raft member auto {group.group}")
 
 
 @check(
     "shared-machine",
     "Several nodes run on one machine",
-    "They fail together, while data is placed as if they did not.",
+    "The nodes fail together, but data is placed as if they were independent.",
     Source.MACHINES,
 )
 def shared_machine(facts: Facts) -> Iterator[DoctorFinding]:
@@ -103,19 +107,22 @@ def shared_machine(facts: Facts) -> Iterator[DoctorFinding]:
     found = advice if all(machine.loopback for machine in facts.machines) else warning
     for nodes in sharing.values():
         if len(nodes) > 1:
-            command = f"dwctl node replace {nodes[-1]} NEW # with a node on a machine of its own"
-            yield found(first_few(nodes), "they share one kernel", command)
+            command = f"dwctl node replace {nodes[-1]} NEW # with a node on a separate machine"
+            yield found(first_few(nodes), "the nodes share one kernel", command)
 
 
 @check(
     "no-witness",
     "Two regions have no witness",
-    "Neither can know whether the other is lost or cut off. Both keep their clients, and a failover needs --force.",
+    (
+        "Neither region can distinguish an outage of the other from a partition. Both keep serving clients, and a "
+        "failover requires --force."
+    ),
     Source.CONTROL,
 )
 def no_witness(facts: Facts) -> Iterator[DoctorFinding]:
     if 1 < len(facts.regions) < SAFE_VOTERS:
-        evidence = f"its only regions are {' and '.join(facts.regions)}"
+        evidence = f"the only regions are {' and '.join(facts.regions)}"
         yield advice("federation", evidence, "dwctl region invite NAME --witness")
 
 

@@ -11,15 +11,15 @@ from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
 
 RENEWING = {
     "authority": "dwctl cluster authority rotate",
-    "node": "dwctl node show {name} # it should have renewed by itself",
+    "node": "dwctl node show {name} # check why automatic renewal failed",
     "operator": "dwctl operator renew # as {name}",
 }
 
 
 @check(
     "certificate",
-    "A certificate is near its end",
-    "Once it has expired, every connection that depends on it is refused.",
+    "A certificate expires soon",
+    "After expiry, all connections that depend on the certificate are rejected.",
     Source.STATUS,
     Source.MACHINES,
 )
@@ -33,23 +33,25 @@ def certificate(facts: Facts) -> Iterator[DoctorFinding]:
             if listener.ends_unix_ms:
                 kind, life = f"{listener.name} listener of", (listener.begins_unix_ms, listener.ends_unix_ms)
                 shown = Certificate(kind=kind, name=machine.node, begins_ms=life[0], ends_ms=life[1])
-                yield from _ending(shown, facts.now_ms, f"cp NEW.pem {listener.certificate} # with its key; no restart")
+                yield from _ending(
+                    shown, facts.now_ms, f"cp NEW.pem {listener.certificate} # also copy its key; no restart is needed"
+                )
 
 
 def _ending(one: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
     life = Life(begins_unix_ms=one.begins_ms, ends_unix_ms=one.ends_ms)
     alarm = alarm_of(life, now_ms)
     if alarm is not Alarm.NONE:
-        ends = "has expired" if alarm is Alarm.EXPIRED else f"ends in {time_left(life.seconds_left(now_ms))}"
-        evidence = f"its certificate {ends}" + (f": {one.failing}" if one.failing else "")
+        ends = "has expired" if alarm is Alarm.EXPIRED else f"expires in {time_left(life.seconds_left(now_ms))}"
+        evidence = f"the certificate {ends}" + (f": {one.failing}" if one.failing else "")
         found = critical if alarm >= Alarm.URGENT and one.kind != "operator" else warning
         yield found(f"{one.kind} {one.name}", evidence, command)
 
 
 @check(
     "plain-http",
-    "A listener speaks plain HTTP beyond its machine",
-    "Whoever can tap the network reads objects and tokens.",
+    "A listener serves plain HTTP on a non-loopback address",
+    "Anyone who can intercept the network traffic can read objects and tokens.",
     Source.MACHINES,
 )
 def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
@@ -57,7 +59,9 @@ def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
         for listener in machine.listeners:
             if not listener.loopback and not listener.encrypted:
                 command = f"dwctl validate explain tls.{listener.name}_certificate"
-                yield warning(machine.node, f"its {listener.name} listener at {listener.address} has no TLS", command)
+                yield warning(
+                    machine.node, f"the {listener.name} listener at {listener.address} does not use TLS", command
+                )
 
 
 CHECKS = (certificate, plain_http)
