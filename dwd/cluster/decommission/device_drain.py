@@ -17,6 +17,7 @@ from dwd.base.units import format_bytes
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.core.profiles import COPIES_MAX
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
@@ -48,6 +49,8 @@ class DeviceDrainKind:
         if not takers:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
         warnings = await self._check_space(takers, held, force=force) + await self._goals(row.device, force=force)
+        if held.blocks and len(takers) < COPIES_MAX:
+            warnings += (f"blocks with more than {len(takers)} copies cannot move until you add a device",)
         name = named(topology, row)
         return JobPlan(
             steps=("stop placing new data", "move data"),

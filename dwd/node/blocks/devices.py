@@ -267,7 +267,7 @@ def _refuse_unmounted(setup: DeviceSetup, path: Path, before: KnownDevice) -> No
             f"{path} is missing; it stored device {hex_id(before.device)}",
             hint="mount the disk; to start with a new device, create the empty directory and restart",
         )
-    if any(path.iterdir()):
+    if any(one.name != "lost+found" for one in path.iterdir()):
         raise StorageFailed(
             "node.device_unmarked",
             f"{path} contains files but no {MARKER}; it stored device {hex_id(before.device)}",

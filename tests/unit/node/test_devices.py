@@ -130,11 +130,12 @@ async def test_new_disk_takes_the_place_of_the_old_one_when_it_is_mounted(machin
     assert slot.id not in {None, old}
 
 
-async def test_emptied_directory_becomes_a_new_device(machine: Machine, tmp_path: Path) -> None:
+@pytest.mark.parametrize("left", ["", "lost+found"])
+async def test_emptied_directory_becomes_a_new_device(machine: Machine, tmp_path: Path, left: str) -> None:
     path = tmp_path / "d0"
     old = await first_start(machine, path)
     shutil.rmtree(path)
-    path.mkdir()
+    (path / left).mkdir(parents=True)
     (slot,) = await machine.start(path)
     assert (slot.given_up, slot.id not in {None, old}) == ((old,), True)
     (again,) = await machine.start(path)

@@ -107,6 +107,15 @@ def test_a_drain_is_refused_when_the_others_have_no_room_and_forced_with_a_warni
     on_cluster(body)
 
 
+def test_a_drain_warns_when_too_few_devices_are_left_for_all_copies() -> None:
+    async def body(cluster: JobCluster, world: DeviceWorld) -> None:
+        world.drain(1)
+        plan = await kind_of(cluster, "device.drain").plan({"device": named(4)}, force=False)
+        assert plan.warnings == ("blocks with more than 2 copies cannot move until you add a device",)
+
+    on_cluster(body)
+
+
 def test_a_drain_is_refused_even_by_force_when_no_other_device_takes_data() -> None:
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         for node in (1, 2, 3):
