@@ -87,7 +87,7 @@ tour-trust: tour-compliance
 ##@ Development
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
-check: $(READY) fmt-check lint type generated analyse ## run everything that CI runs
+check: $(READY) fmt-check lint type generated site analyse ## run everything that CI runs
 	@$(MAKE) --no-print-directory -j1 slow test
 
 fmt: $(READY) ## format the code
@@ -97,7 +97,7 @@ fmt: $(READY) ## format the code
 fmt-check: $(READY)
 	$(PY) -m ruff format --check --quiet $(SOURCES) || { echo "not formatted, run: make fmt"; $(PY) -m ruff format --check $(SOURCES); }
 
-lint: $(READY) contracts tidy ## check style, import contracts and size limits
+lint: $(READY) contracts tidy wording ## check style, imports, sizes and wording
 	$(PY) -m ruff check $(SOURCES)
 
 contracts: $(READY)
@@ -105,6 +105,9 @@ contracts: $(READY)
 
 tidy: $(READY)
 	$(PY) -m tools.tidy
+
+wording: $(READY)
+	$(PY) -m tools.wording
 
 type: $(READY) ## check types with mypy
 	$(PY) -m mypy
@@ -127,6 +130,9 @@ proto: $(READY) ## generate dwd/pb from proto/
 
 docs: $(READY) ## generate the reference pages and deploy/dwd.toml
 	$(PY) tools/docs.py
+
+site: $(READY) ## build the manual as a site in dist/site
+	$(PY) -m tools.site dist/site
 
 dashboards: $(READY) ## generate deploy/grafana
 ## with Grafana and Prometheus, shows the current cluster
@@ -172,7 +178,7 @@ s3: $(S3_READY) ## run the S3 tests, then real S3 clients
 
 S3_TESTS ?=
 s3-conformance: $(S3_READY) ## run a checkout of ceph/s3-tests (S3_TESTS=folder)
-	@test -n "$(S3_TESTS)" || { echo "say where the suite is: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
+	@test -n "$(S3_TESTS)" || { echo "specify the suite: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
 console: $(READY) ## test every console page in Chromium
@@ -281,7 +287,7 @@ man: $(READY) ## write the man pages into dist/man
 
 # The virtual environments that the targets above depend on.
 
-# Made anew only when the lock or the project's own description changed. pip checks every hash.
+# Rebuilt only when the lock or the project's own description changed. pip checks every hash.
 # Our own code is compiled here because many containers forbid Python to cache it: each start would do it again.
 $(READY): requirements.lock pyproject.toml
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer with its venv module is needed (on Debian: apt-get install python3-venv)"; exit 1; }

@@ -13,17 +13,17 @@ COLUMNS = 120
 HEAD = f"""\
 # Alerts
 
-`make docs` writes this page from the table of {len(all_rules())} rules. The cluster evaluates them itself
-([how](design/alerting.md)), and [Prometheus can](../deploy/prometheus/rules.yaml) too.
+`make docs` generates this page. The cluster [evaluates](design/alerting.md) these {len(all_rules())} rules itself, and
+they are also available as [Prometheus rules](../deploy/prometheus/rules.yaml).
 
-Critical means that somebody must act now, Warning on the next working day, and Info not at all. An alert carries its
-command with the words in capitals filled in.
+Critical means act now, and Warning means act on the next working day. Info needs no action. In a real alert, the
+placeholders in capitals are filled in.
 """
 
 
 def reference() -> str:
     """Returns the text of docs/alerts.md."""
-    lines = [HEAD, "| alert | severity | says |", "| --- | --- | --- |"]
+    lines = [HEAD, "| alert | severity | summary |", "| --- | --- | --- |"]
     lines += (f"| {_link(rule.name)} | {rule.severity.title} | {rule.summary_of(())} |" for rule in all_rules())
     for title, rules in rule_sections().items():
         lines += ("", f"## {title}")
@@ -42,11 +42,11 @@ def _paragraphs(rule: Rule) -> Iterator[str]:
     yield _wrapped(f"**Mitigation.** {rule.mitigation} See [the runbook]({rule.runbook.removeprefix('docs/')}).")
     for equal in dict.fromkeys(one.equal for one in rule.inhibits):
         muted = ", ".join(_link(one.rule) for one in rule.inhibits if one.equal == equal)
-        yield _wrapped(f"It mutes{' for the same ' + ' and '.join(equal) if equal else ''}: {muted}.")
+        yield _wrapped(f"It suppresses{' for the same ' + ' and '.join(equal) if equal else ''}: {muted}.")
 
 
 def _after(seconds: int) -> str:
-    return f"after {Unit.SECONDS.show(seconds)}" if seconds else "at once"
+    return f"after {Unit.SECONDS.show(seconds)}" if seconds else "immediately"
 
 
 def _link(name: str) -> str:

@@ -3,7 +3,7 @@
 Run it through `make analyse`, which provides the tools. It prints a line for each finding, and exits 1 if there is any.
 Every run also analyses `analysis/cases.py.txt`, and fails unless it finds exactly what is marked there.
 
-Each finding is excused in one place (ADR 0113):
+Each finding is excused in one place:
 
     bandit    where ruff's rule of the same number is excused, or else by `# nosec B123 - why`
     semgrep   by `# nosemgrep: RULE - why`, on the line or above it

@@ -14,8 +14,8 @@ from dwd.node.cli import app as dwd
 
 HEAD = """# Commands
 
-Written by `make docs` from the commands themselves, as `--help` and `make man` are. [dwctl.md](dwctl.md) explains what
-all verbs share: formats, dry runs, waiting and exit codes.
+`make docs` generates this page from the same text as `--help` and the man pages. [dwctl.md](dwctl.md) explains what all
+commands share: formats, dry runs, waiting and exit codes.
 """
 
 
@@ -31,7 +31,7 @@ def reference() -> str:
         pages = [page_of(path, command) for path, command in tree.verbs(root, name)]
         parts.append(f"## {name}\n\n{' '.join(page_of(name, root).paragraphs)}\n")
         if common := tuple(dict(row for page in pages for row in page.common).items()):
-            parts += ["Its verbs have these common options, unless they say otherwise.\n", _table(common)]
+            parts += ["Its commands have these common options, unless noted.\n", _table(common)]
         parts.extend(section for page in pages for section in _section(page, dict(common)))
     return "\n".join(parts)
 

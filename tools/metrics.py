@@ -20,25 +20,25 @@ _DECLARES = re.compile(r'\b(counter|gauge|histogram)\(\s*"dwd\.')
 HEAD = """\
 # Metrics
 
-`make docs` writes this page from the declarations. Each node serves its own metrics at `/metrics` of its admin port.
-[How they work](design/metrics.md) is told elsewhere, and so is how to [follow a request](how-to/trace-a-request.md).
+`make docs` generates this page. Each node serves its own metrics at `/metrics` on its admin port.
+See also [how metrics work](design/metrics.md) and [tracing](how-to/troubleshooting.md#trace-a-request).
 
 Each entry has the name for `dwctl metrics` and OpenTelemetry, and then the name in Prometheus. The series of a
 histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram appears once it has counted something.
 
-| needed by | who that is |
+| needed by | audience |
 | --- | --- |
-| on call | whoever is woken up when something is wrong |
-| planners | whoever buys disks, nodes and links |
-| owners | whoever owns an application and its buckets |
-| auditors | whoever answers for security and compliance |
-| developers | whoever changes or tunes dwd |
+| on call | on-call engineers |
+| planners | capacity planners |
+| owners | owners of applications and buckets |
+| auditors | security and compliance staff |
+| developers | developers of dwd |
 
 * `bucket` names the 100 busiest buckets of the node. All others are counted together as `other`.
   Other machines get these metrics only with `[rest] public_bucket_metrics`.
-* `device` and `peer` are ids as `dwctl` shows them, and `group` is the number of a Raft group; 0 is control.
+* `device` and `peer` are IDs as `dwctl` shows them. `group` is the number of a Raft group; 0 is the control group.
 * The gauges of a gateway worker have one more label, `gateway_worker`. Its counters are added to the daemon's.
-* What comes after 1,000 label sets of one counter or histogram is counted under the label `overflow`.
+* Label sets of a counter or histogram beyond the first 1,000 are counted under the label `overflow`.
 
 `/metrics` also has the standard metrics of Prometheus's client libraries, for the daemon's own process:
 `process_cpu_seconds_total`, `process_resident_memory_bytes`, `process_virtual_memory_bytes`, `process_open_fds`,

@@ -8,10 +8,10 @@ from dwd.meta.core.control.rows import Role
 
 HEAD = """# Rights
 
-`make docs` writes this page. It lists who may call each method of the admin API, and who may start, pause, resume and
-cancel each kind of job. A method that is not listed is refused. Some methods check more, by their arguments.
+`make docs` generates this page. It lists the roles that may call each method of the admin API, and that may start,
+pause, resume and cancel each kind of job. Unlisted methods are refused. Some methods also check their arguments.
 
-A method marked * is also admitted while the control group has no quorum."""
+A method marked * is also allowed while the control group has no quorum."""
 
 
 def reference() -> str:

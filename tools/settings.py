@@ -11,12 +11,12 @@ from dwd.base.settings.declaration import AnySetting
 
 COLUMNS = 120
 HEAD = """\
-# Settings of the cluster
+# Cluster settings
 
-`make docs` writes this page from the declarations. `dwctl settings set NAME VALUE` changes a setting while the cluster
-runs ([how](how-to/change-a-setting.md)). What each node reads from its own file is in [dwd.toml](../deploy/dwd.toml).
+`make docs` generates this page. `dwctl settings set NAME VALUE` [changes a setting](how-to/settings.md) while the
+cluster runs. The settings of a single node are in [dwd.toml](../deploy/dwd.toml).
 
-A value comes from the last of these that gives one: the default, the tier, the cluster, and the node, bucket or region.
+Later sources override earlier ones: the default, the tier, the cluster, and then the node, bucket or region.
 """
 
 
@@ -27,7 +27,7 @@ def reference() -> str:
 
 
 def _tiers() -> Iterator[str]:
-    yield "## What the tiers call for\n"
+    yield "## Defaults by tier\n"
     yield f"| setting | {' | '.join(TIERS)} |"
     yield "| --- " * (1 + len(TIERS)) + "|"
     for setting in CATALOGUE.values():
@@ -40,9 +40,11 @@ def _tiers() -> Iterator[str]:
 def _section(setting: AnySetting) -> Iterator[str]:
     yield f"\n### `{setting.name}`\n"
     yield fill(setting.affects, COLUMNS, break_on_hyphens=False) + "\n"
-    yield f"* It takes {setting.kind.allowed}."
-    yield f"* The default is `{setting.kind.show(setting.default)}`" + (", or the tier's." if setting.tiers else ".")
+    yield f"* Accepts {setting.kind.allowed}."
+    yield f"* The default is `{setting.kind.show(setting.default)}`" + (
+        ", unless the tier sets one." if setting.tiers else "."
+    )
     if setting.per:
-        yield f"* One {setting.per} can have its own value: `--{setting.per}`."
+        yield f"* Override it for one {setting.per} with `--{setting.per}`."
     if not setting.portable:
-        yield "* Backups do not hold it."
+        yield "* Backups do not include it."

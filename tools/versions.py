@@ -15,13 +15,13 @@ COLUMNS = 120
 HEAD = f"""\
 # Versions
 
-`make docs` writes this page from the code of dwd {THIS}. `dwd about` tells the same of any binary from 1.1 on.
+`make docs` generates this page for dwd {THIS}. `dwd about` prints the same facts for any binary from 1.1 on.
 
-| version | what it says | here |
+| version | meaning | this release |
 | --- | --- | --- |
 | release | which binary runs | {THIS} |
-| active version | what the groups do, whatever their binaries know beyond it | up to {THIS_SERIES.version} |
-| wire range | what nodes say to each other; two nodes need a version in common | {WIRE} |
+| active version | which features the cluster uses, even if its binaries have more | up to {THIS_SERIES.version} |
+| wire range | the protocol between nodes; two nodes need a version in common | {WIRE} |
 | format | how one kind of file or value is laid out | [below](#formats) |
 
 ## Series
@@ -29,26 +29,26 @@ HEAD = f"""\
 A *series* is a release without its patch number. Releases of one series can replace each other at any time.
 A binary opens the data of its own series and of [every earlier one](compatibility.md).
 
-Daemons that run side by side must be of one series, or of two neighbouring ones. So a rolling upgrade to dwd {THIS}
+Daemons that run side by side must be of one series, or of two adjacent ones. So a rolling upgrade to dwd {THIS}
 begins at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
 A cluster that is [stopped for the upgrade](how-to/manual-upgrades.md#upgrade-by-hand) may skip any number of series.
 dwd 0.1 counts as the series 1.0.
 """
 OUTSIDE = """\
-In these cases a binary says why it cannot go on, and changes nothing:
+In these cases a binary stops with an error, and changes nothing:
 
 | case | code |
 | --- | --- |
-| it starts on data that is finalised at a later series | `release.finalized`; dwd 1.0 says `identity.format` |
+| it starts on data that is finalized at a later series | `release.finalized`; dwd 1.0 says `identity.format` |
 | it joins daemons that are two series away, or is asked to roll back over two series | `release.skipped` |
-| it joins a cluster that is finalised at a later series | `join.version_older` |
-| its cluster was finalised at a later series while it was away | `meta.version_newer` |
+| it joins a cluster that is finalized at a later series | `join.version_older` |
+| its cluster was finalized at a later series while it was away | `meta.version_newer` |
 | it lacks a migration that the node has applied | `migration.unknown` |
 | it has such a migration in another form | `migration.checksum_changed` |
 
-The node that admits a newcomer compares their series. Nodes of 1.0 do not, so join them only with 1.0 or 1.1.
+The node that admits a new node compares their series. Nodes of 1.0 do not, so join them only with 1.0 or 1.1.
 
-`dwctl` works with the daemons of other series. It warns, and it says so when a node lacks one of its verbs.
+`dwctl` works with the daemons of other series. It warns, and reports when a node lacks one of its commands.
 """
 
 
@@ -57,11 +57,11 @@ def reference() -> str:
     series = ((one.name, one.follows or "", one.version) for one in SERIES)
     parts = (
         HEAD,
-        _table(("series", "follows", "active version once finalised"), series),
+        _table(("series", "follows", "active version once finalized"), series),
         OUTSIDE,
         *_migrations(),
         "## Formats\n",
-        "A binary reads these versions. Until an upgrade is finalised, it writes what the earlier series can read.\n",
+        "A binary reads these versions. Until an upgrade is finalized, it writes what the earlier series can read.\n",
         _table(("format", "where", "newest version"), ((one.name, one.place, one.version) for one in FORMATS)),
         *_gates(),
     )
@@ -71,7 +71,7 @@ def reference() -> str:
 def _migrations() -> Iterator[str]:
     yield "## Migrations\n"
     yield _table(
-        ("number", "name", "kind", "changes", "active version", "way back", "checksum"),
+        ("number", "name", "kind", "changes", "active version", "rollback", "checksum"),
         (
             (
                 one.number,
@@ -87,7 +87,7 @@ def _migrations() -> Iterator[str]:
     )
     for one in MIGRATIONS:
         if one.irreversible:
-            yield fill(f"There is no way back from {one}. {one.irreversible}", COLUMNS) + "\n"
+            yield fill(f"{one} cannot be rolled back. {one.irreversible}", COLUMNS) + "\n"
     yield "These names of `dwd.toml` have changed. A former name works, with a warning, in every later release.\n"
     yield _table(
         ("former name", "name", "since"),
@@ -102,7 +102,7 @@ def _migrations() -> Iterator[str]:
 def _gates() -> Iterator[str]:
     yield "## Gates\n"
     yield "A feature exists once its active version is reached. Before that it fails with `meta.version_needed`."
-    yield f"Versions up to {SERIES[0].version} become active by themselves. Later ones need `dwctl upgrade finalize`.\n"
+    yield f"Versions up to {SERIES[0].version} become active automatically. Later ones need `dwctl upgrade finalize`.\n"
     gates = (
         f"* **{version}**: " + ", ".join(sorted(kind.__name__ for kind, since in SINCE.items() if since == version))
         for version in sorted(set(SINCE.values()), reverse=True)

@@ -52,7 +52,7 @@ def found(root: Path, within: Iterable[Path] = ()) -> Iterator[str]:
     folders = [one.resolve() for one in within] or [root]
     for pattern in ("dwd/**/*.py", "dwctl/**/*.py", *_PAGES):
         for path in sorted(root.glob(pattern)):
-            if any(map(path.is_relative_to, folders)) and _PRIVATE.search(text := path.read_text()):
+            if any(map(path.is_relative_to, folders)) and _PRIVATE.search((text := path.read_text()).replace("`", "")):
                 for start, prose in _strings(text) if path.suffix == ".py" else [(1, text)]:
                     yield from (f"{path.relative_to(root)}:{start + at}: {what}" for at, what in private_words(prose))
 

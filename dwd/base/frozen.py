@@ -1,4 +1,4 @@
-"""Declares frozen dataclasses that are cheap to define (ADR 0070), or cheap to build.
+"""Declares frozen dataclasses that are cheap to define, or cheap to build.
 
 `dataclasses` compiles six methods for each class, and a daemon defines over a thousand classes that it mostly never
 uses. Here `dataclasses` makes each method when it is first needed.

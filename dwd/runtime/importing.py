@@ -1,4 +1,4 @@
-"""Makes the imports of the `dwd` command cheaper. They are most of the time that a daemon needs to start (ADR 0070)."""
+"""Makes the imports of the `dwd` command cheaper. They are most of the time that a daemon needs to start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hostile queries, hostile files and faults, through every door of a real node (ADR 0143).
+"""Hostile queries, hostile files and faults, through every door of a real node.
 
 After each test the node must answer at every door, must have logged no error, and must hold no process, socket or
 temporary file of a query. A few of these attacks also run in `make test`: see test_owasp.py.

@@ -1,1 +1,1 @@
-"""The rule that no SQL of ours is built from values. `python -m tools.sql_rule` prints each breach (ADR 0142)."""
+"""The rule that no SQL of ours is built from values. `python -m tools.sql_rule` prints each breach."""

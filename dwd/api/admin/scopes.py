@@ -1,4 +1,4 @@
-"""Confines operators to some buckets (ADR 0104).
+"""Confines operators to some buckets.
 
 Invariants: a scope is kept before its operator is admitted, and belongs to a name together with a key. So there is no
 moment without it. The scope of a key that is known is never written again, so a failed attempt to add an operator

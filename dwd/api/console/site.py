@@ -2,7 +2,7 @@
 
 A request is judged in this order: its Host, its way here, its origin, its session, and its CSRF token unless it only
 reads. Invariant: without a session there are only the static files and the sign-in page.
-Signing in goes by this node's newest copy of the control group, so it works without a quorum (ADR 0098).
+Signing in goes by this node's newest copy of the control group, so it works without a quorum.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Serves the admin API over gRPC to callers who show a token instead of a certificate (ADR 0054).
+"""Serves the admin API over gRPC to callers who show a token instead of a certificate.
 
 Invariant: nothing that nodes call among themselves is admitted here.
 """

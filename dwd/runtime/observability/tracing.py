@@ -1,7 +1,7 @@
 """Traces: a tree of spans for each request, of which the slow and the failed ones are kept.
 
 The node that answers the client holds the whole tree until the request ends, and decides alone. Other nodes send their
-spans back with their answers (`Recording`). So no trace is kept in part, and no clocks are compared (ADR 0086).
+spans back with their answers (`Recording`). So no trace is kept in part, and no clocks are compared.
 
 Invariants:
 * outside of a traced request `span` costs one look at a context variable;

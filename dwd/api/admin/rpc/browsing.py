@@ -1,6 +1,6 @@
 """The Browsing service: versions of objects, and links to them.
 
-A link lets anyone read one object for a limited time (ADR 0099). It is a presigned S3 URL.
+A link lets anyone read one object for a limited time. It is a presigned S3 URL.
 It is signed with a key of the bucket's owner, whose secret never leaves the node.
 """
 
