@@ -40,7 +40,7 @@ PLAIN = {
 """Each pattern, and what to write in its place."""
 STORED = "# stored text"
 _WORDS = "|".join(f"({one})" for one in PLAIN)
-_PRIVATE = re.compile(rf"(?i)(?<![\w./:$-])(?:{_WORDS})(?![\w/=(-]|\.\w)")
+_PRIVATE = re.compile(rf"(?i)(?<![\w./:${{-])(?:{_WORDS})(?![\w/=(-]|\.\w)")
 _NOT_PROSE = re.compile(r"(?s)```.*?```|`[^`]*`|\]\([^)]*\)|\{\{.*?\}\}|\{%.*?%\}|\{#.*?#\}|<[a-z][^<>]*>")
 _COMMAND = re.compile(r"\bdwctl(?: [a-z-]+){1,3}")
 _SQL = re.compile(r"\b(?:SELECT|INSERT|UPDATE|DELETE FROM|CREATE|ALTER|DROP|WHERE)\b")
@@ -60,7 +60,7 @@ def found(root: Path, within: Iterable[Path] = ()) -> Iterator[str]:
 def private_words(text: str) -> Iterator[tuple[int, str]]:
     """Yields the advice for each private word, after the number of line ends before it."""
     prose = _COMMAND.sub("", _NOT_PROSE.sub(_blanked, text))
-    for word in _PRIVATE.finditer(prose):
+    for word in (one for one in _PRIVATE.finditer(prose) if not one[0].isupper()):  # capitals are placeholders
         plain = list(PLAIN.values())[(word.lastindex or 1) - 1]
         yield prose.count("\n", 0, word.start()), f"{word[0]!r} is a private word; write {plain}"
 

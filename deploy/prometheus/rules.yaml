@@ -11,7 +11,7 @@ groups:
       severity: critical
     annotations:
       summary: Node {{ $labels.node }} is down
-      description: The node has been silent for more than five seconds, and it is not in maintenance. Its copies and votes are missing, so the cluster survives one loss less.
+      description: The node has been unreachable for more than five seconds and is not in maintenance. Its data and Raft votes are unavailable, so the cluster tolerates one fewer failure.
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/nodes.md#replace-a-dead-node
   - alert: NodeLinkBroken
@@ -22,7 +22,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The link from {{ $labels.node }} to {{ $labels.peer }} is broken: {{ $labels.route }}'
-      description: The node reaches the other only through a third (indirect), or larger packets get lost on the way (small-packets). Requests go on, but slower. One more fault may cut the two apart.
+      description: The node can reach its peer only through a third node (`indirect`), or large packets are dropped on the path (`small-packets`). Requests still succeed, but are slower. Another fault may partition the two nodes.
       command: dwctl node links
       runbook: docs/design/network.md
   - alert: NodeFull
@@ -33,7 +33,7 @@ groups:
       severity: critical
     annotations:
       summary: The data disk of {{ $labels.node }} is full
-      description: The file system of the node's `data_dir` has no space left. The node takes part in nothing new. Groups that need its vote cannot commit.
+      description: The file system that contains the node's `data_dir` has no free space. The node cannot accept new writes. Groups that need its vote cannot commit.
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/plan.md#size-a-cluster
   - alert: NodeRestarting
@@ -42,8 +42,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Node {{ $labels.node }} restarts again and again
-      description: The daemon of this node has started four times or more within a quarter of an hour. Each restart breaks off requests and causes elections.
+      summary: Node {{ $labels.node }} is restarting repeatedly
+      description: The node's daemon has started at least four times within 15 minutes. Each restart aborts requests and triggers elections.
       command: dwctl events --node {{ $labels.node }} --since 1h
       runbook: docs/how-to/troubleshooting.md#collect-a-support-bundle
   - alert: NodeNotReturned
@@ -53,8 +53,8 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: Node {{ $labels.node }} runs, but has not been returned
-      description: An operator failed the node over. It has been running for an hour, and nobody took it back. It serves no clients and leads no group, so the others carry its share.
+      summary: Node {{ $labels.node }} is up but still failed over
+      description: An operator failed the node over. It has been up for an hour and has not been failed back. The node serves no clients and leads no groups, so the other nodes carry its load.
       command: dwctl failover node {{ $labels.node }} --return
       runbook: docs/how-to/nodes.md#take-a-node-down-for-maintenance
   - alert: MetricsMissing
@@ -64,8 +64,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: No metrics come from {{ $labels.node }}
-      description: Control hears the node, but whoever evaluates the rules gets no numbers from it. No alert about this node can fire or be resolved.
+      summary: Metrics from {{ $labels.node }} are missing
+      description: The control group sees the node as up, but the rule evaluator receives no metrics from it. Alerts about this node cannot fire or resolve.
       command: dwctl doctor
       runbook: docs/how-to/install.md#check-an-installation
   - alert: HistoryNotKept
@@ -75,8 +75,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Node {{ $labels.node }} cannot write the history of its metrics
-      description: The file of the history is on a disk that is full, fails or hangs. Its graphs get gaps, and forecasts and anomalies lack their past.
+      summary: Node {{ $labels.node }} cannot write its metrics history
+      description: The disk that stores the metrics history is full, failing or hung. The node's graphs will have gaps, and forecasts and anomaly detection will lack data.
       command: dwctl doctor
       runbook: docs/how-to/install.md#check-an-installation
   - alert: ClockOff
@@ -86,8 +86,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The clock of {{ $labels.node }} is off
-      description: The node's clock differs so much from those of a quorum that it does not trust it. The node leads no group. Beyond 15 minutes it also refuses S3 signatures.
+      summary: Clock skew detected on {{ $labels.node }}
+      description: The node's clock differs so much from a quorum of nodes that the node no longer trusts it. The node cannot lead any group. If the skew exceeds 15 minutes, it also rejects S3 signatures.
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/install.md#check-an-installation
   - alert: VersionMix
@@ -97,8 +97,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Nodes run different versions
-      description: For six hours some nodes have known a newer version of the metadata than others. What the newer release adds stays off until every node has it and the upgrade is finalised.
+      summary: Nodes are running different versions
+      description: For six hours, some nodes have supported a newer metadata version than others. Features of the newer release stay disabled until every node runs it and the upgrade is finalized.
       command: dwctl upgrade status
       runbook: docs/how-to/upgrades.md#upgrade-a-cluster
   - alert: DescriptorsRunningOut
@@ -108,8 +108,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Node {{ $labels.node }} runs out of file descriptors
-      description: The daemon has nearly as many files and connections open as it may. At the limit it turns connections away, and cannot open volumes.
+      summary: Node {{ $labels.node }} is running out of file descriptors
+      description: The daemon is close to its limit of open files and connections. At the limit, the daemon rejects connections and cannot open volumes.
       command: dwctl doctor
       runbook: docs/how-to/install.md#check-an-installation
   - alert: EventLoopSlow
@@ -120,7 +120,7 @@ groups:
       severity: warning
     annotations:
       summary: The event loop of {{ $labels.node }} is slow
-      description: The daemon gets too little processor time for its work. Every request at this node waits. Late heartbeats can cause elections.
+      description: The daemon is not getting enough CPU time for its load. All requests on this node are delayed. Late heartbeats can trigger elections.
       command: dwctl top --filter {{ $labels.node }}
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
   - alert: GatewayWorkersDying
@@ -130,8 +130,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Gateway workers of {{ $labels.node }} keep ending
-      description: Processes that serve S3 beside the daemon crash, hang or are killed. The requests that each was serving are broken off.
+      summary: Gateway workers on {{ $labels.node }} keep exiting
+      description: The daemon's S3 worker processes are crashing, hanging or being killed. Requests in progress on those workers are aborted.
       command: dwctl worker gateways
       runbook: docs/how-to/serve-s3.md#use-more-cores
   - alert: WorkerFailing
@@ -141,8 +141,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The worker {{ $labels.worker }} fails on {{ $labels.node }}
-      description: A piece of background work fails each time that it is tried. What the worker repairs, collects or watches stays undone.
+      summary: Worker {{ $labels.worker }} is failing on {{ $labels.node }}
+      description: A background worker fails on every attempt. The worker's repair, cleanup or monitoring tasks are not being done.
       command: dwctl worker list --node {{ $labels.node }}
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
   - alert: WorkerPaused
@@ -152,8 +152,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The worker {{ $labels.worker }} is still paused on {{ $labels.node }}
-      description: A worker was paused an hour ago or more, and may have been forgotten. What the worker repairs, collects or watches piles up.
+      summary: Worker {{ $labels.worker }} is still paused on {{ $labels.node }}
+      description: The worker has been paused for at least an hour and may have been forgotten. The worker's repair, cleanup or monitoring tasks are building up.
       command: dwctl worker set {{ $labels.worker }} --resume --node {{ $labels.node }}
       runbook: docs/how-to/install.md#check-an-installation
 - name: 'dwd: consensus'
@@ -164,8 +164,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Control has lost its quorum or cannot be written
-      description: Most voters of control are down, cut off or unable to write. Nodes send this alert themselves. Requests are refused, nothing can be changed, and no other alert is raised or resolved.
+      summary: The control group has lost quorum or cannot commit writes
+      description: Most voters of the control group are down, partitioned or unable to write. Each node sends this alert directly. Requests are rejected, no changes can be made, and no other alert can fire or resolve.
       command: dwctl status
       runbook: docs/how-to/quorum.md
   - alert: GroupsWithoutLeader
@@ -175,8 +175,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Groups on {{ $labels.node }} have no leader
-      description: Some groups with a replica on this node have lost their quorum, or the node is cut off from them. The leader of control also reports the shards that have no living replica. Every request for a key of those shards is refused.
+      summary: Raft groups on {{ $labels.node }} have no leader
+      description: Some Raft groups with a replica on this node have lost quorum, or the node is partitioned from them. The control group leader also reports shards that have no live replica. All requests for keys in the affected shards are rejected.
       command: dwctl raft status
       runbook: docs/how-to/quorum.md
   - alert: QuorumAtRisk
@@ -186,8 +186,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Some groups have no vote to spare
-      description: Voters are down, and some groups are left with a bare majority. The loss or the restart of one more node stops those groups.
+      summary: Some Raft groups are one failure away from losing quorum
+      description: Voters are down, and some groups have only the minimum number needed for a quorum. If one more node fails or restarts, the affected groups become unavailable.
       command: dwctl topology tree
       runbook: docs/how-to/nodes.md#replace-a-dead-node
   - alert: LeaderFlapping
@@ -197,8 +197,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The leader of group {{ $labels.group }} keeps changing
-      description: The group holds one election after another. A lossy link or an overloaded node is the usual cause. Requests to the group wait during each election, and some fail.
+      summary: Frequent leader changes in group {{ $labels.group }}
+      description: The group is holding repeated elections. The usual cause is packet loss or an overloaded node. Requests to the group stall during each election, and some fail.
       command: dwctl events --shard {{ $labels.group }} --since 30m
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
   - alert: FollowerLagging
@@ -208,8 +208,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A follower of a group that {{ $labels.node }} leads is far behind
-      description: A replica does not keep up with its leader. It cannot take over, and commits would wait for it if another voter were lost.
+      summary: A follower is lagging in a group led by {{ $labels.node }}
+      description: A replica is not keeping up with its leader. The replica cannot take over as leader. If another voter fails, commits will wait for this replica.
       command: dwctl raft status
       runbook: docs/how-to/shards.md#move-a-shard
   - alert: LogDiskSlow
@@ -219,8 +219,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The log disk of {{ $labels.node }} is slow
-      description: The disk of `data_dir` syncs slowly, and the disk of another node is at least twice as fast. The node gives away what it leads. Commits slow down when they need its vote.
+      summary: The Raft log disk of {{ $labels.node }} is slow
+      description: Syncs to the `data_dir` disk are slow, and another node's disk is at least twice as fast. The node transfers leadership to other nodes. Commits that need its vote are slower.
       command: dwctl debug perf --node {{ $labels.node }} --only disk
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
   - alert: ReplicaBroken
@@ -230,8 +230,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A replica on {{ $labels.node }} is broken
-      description: A replica stopped serving or is not trusted, and ten minutes have not been enough to fill it anew. Its group has one good copy less.
+      summary: A metadata replica on {{ $labels.node }} has failed
+      description: A replica has stopped serving or is quarantined, and has not been rebuilt within ten minutes. The group has one fewer healthy replica.
       command: dwctl raft status
       runbook: docs/how-to/disks.md#replace-a-disk
   - alert: MetadataRot
@@ -240,8 +240,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Metadata of group {{ $labels.group }} has rotted on {{ $labels.node }}
-      description: A scan read other rows than were written. The node's disk or memory changes data. The replica is filled anew from the others. A group with one voter has nowhere to get it from.
+      summary: Metadata of group {{ $labels.group }} is corrupt on {{ $labels.node }}
+      description: A scan found rows that differ from what was written. The node's disk or memory is corrupting data. The replica is rebuilt from the other replicas. A group with a single voter has no copy to rebuild from.
       command: dwctl raft status {{ $labels.group }}
       runbook: docs/how-to/disks.md#replace-a-disk
 - name: 'dwd: devices'
@@ -253,8 +253,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} has failed
-      description: The device gave too many I/O errors, or its directory is gone. Its fragments are missing until they are rebuilt on other devices.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} has failed
+      description: The device returned too many I/O errors, or its directory is missing. Its fragments are unavailable until they are rebuilt on other devices.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/disks.md#replace-a-disk
   - alert: DeviceReadOnly
@@ -264,8 +264,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} is read-only
-      description: The device's file system refuses writes. The kernel usually does that after an error. It is still read, and what it holds is moved to other devices.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is read-only
+      description: The device's file system rejects writes. Usually the kernel has remounted it read-only after an error. The device still serves reads, and its data is being moved to other devices.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/disks.md#replace-a-disk
   - alert: DeviceHung
@@ -275,8 +275,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} hangs
-      description: Calls to the device's disk neither return nor fail. Reads and writes go around it, which takes longer and leaves fragments on loan.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is not responding
+      description: I/O requests to the disk neither complete nor fail. Reads and writes bypass the device. This is slower, and new fragments go to handoff devices.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/disks.md#replace-a-disk
   - alert: DeviceErrors
@@ -286,8 +286,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} gives I/O errors
-      description: The disk failed to read or to write. Such errors often come before its end. Other fragments stand in for now. More errors take the device out of service.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is reporting I/O errors
+      description: Reads or writes failed on the disk. Such errors often precede a disk failure. Data is served from other fragments for now. Further errors will take the device out of service.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/disks.md#replace-a-disk
   - alert: DeviceSlow
@@ -298,7 +298,7 @@ groups:
       severity: warning
     annotations:
       summary: Device {{ $labels.device }} is slow
-      description: For some node, the device answers several times as slowly as the others do. Reads decode from other fragments, which costs processor time. Writes wait for it.
+      description: At least one node sees several times higher latency from this device than from the others. Reads reconstruct data from other fragments, which uses more CPU. Writes wait for the device.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
   - alert: DeviceFull
@@ -308,8 +308,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} is full
-      description: Only the reserve is left on the device. New fragments go to other devices. Writes fail once too few of those have space.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is full
+      description: Only the reserved space is left on the device. New fragments go to other devices. Writes will fail when too few devices have free space.
       command: dwctl device list
       runbook: docs/how-to/disks.md#add-a-disk
   - alert: DeviceFilling
@@ -319,8 +319,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} is nearly full
-      description: Little space is left on the device. There may be no room to rebuild what another device held.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is nearly full
+      description: The device is running out of free space. There may not be enough space to rebuild data if another device fails.
       command: dwctl device list
       runbook: docs/how-to/disks.md#add-a-disk
   - alert: DeviceFullSoon
@@ -330,8 +330,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Device {{ $labels.device }} of {{ $labels.node }} will be full soon
-      description: At the pace of the last three days, the device is full within two weeks. The alert names the day. There is none yet. This is the time that is left to get disks.
+      summary: Device {{ $labels.device }} on {{ $labels.node }} is predicted to fill up
+      description: At the growth rate of the last three days, the device will be full within two weeks. The alert shows the expected date. None yet. Use the remaining time to add capacity.
       command: dwctl device show {{ $labels.device }}
       runbook: docs/how-to/disks.md#add-a-disk
 - name: 'dwd: blocks'
@@ -343,8 +343,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Some objects cannot be read
-      description: More devices are down than the profiles of some blocks survive. Reads of those objects fail. They are lost unless one of those devices comes back.
+      summary: Some objects are unreadable
+      description: More devices are down than the profiles of some blocks can tolerate. Reads of the affected objects fail. The objects are lost unless one of the devices comes back.
       command: dwctl why cluster
       runbook: docs/how-to/backups.md#restore-from-a-backup
   - alert: BlocksExposed
@@ -354,8 +354,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Some objects are one loss from unreadable
-      description: Blocks lack fragments, and would not survive one more loss. Healing has not caught up. The loss of one more node or device makes those objects unreadable.
+      summary: Some objects have no redundancy left
+      description: Some blocks are missing fragments and cannot tolerate another failure. Repair has not caught up. If one more node or device fails, the affected objects become unreadable.
       command: dwctl heal status
       runbook: docs/how-to/nodes.md#replace-a-dead-node
   - alert: BlocksDegraded
@@ -365,8 +365,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Some objects have less redundancy than they should
-      description: For an hour, blocks have lacked a fragment or had one on loan. They survive fewer losses than their profile promises.
+      summary: Some objects have reduced redundancy
+      description: For an hour, some blocks have had a fragment missing or stored on a handoff device. The affected objects tolerate fewer failures than their profile specifies.
       command: dwctl heal status
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
   - alert: RepairsFailing
@@ -377,7 +377,7 @@ groups:
       severity: warning
     annotations:
       summary: Some blocks cannot be repaired
-      description: Repairs failed several times, and their blocks were parked to be tried later. Those blocks stay short of fragments.
+      description: Repair of some blocks failed several times and was deferred. The affected blocks remain degraded.
       command: dwctl heal list --state parked
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
   - alert: FragmentsCorrupt
@@ -386,8 +386,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Fragments have rotted on a device of {{ $labels.node }}
-      description: A scrub or a compaction found fragments that do not match their checksums. They are rebuilt from the others, and no client gets wrong bytes. The disk may be failing.
+      summary: Corrupt fragments found on a device of {{ $labels.node }}
+      description: A scrub or a compaction found fragments that do not match their checksums. The fragments are rebuilt from healthy ones, and clients never receive corrupt data. The disk may be failing.
       command: dwctl scrub status
       runbook: docs/how-to/disks.md#scrub-the-disks
   - alert: WritesWeakened
@@ -397,8 +397,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: New objects do not get the profile {{ $labels.wanted }}
-      description: Too few devices are up for the profile, so another one stands in. They are encoded anew later. They survive less only where the bucket allows a fallback.
+      summary: New objects cannot be written with profile {{ $labels.wanted }}
+      description: Too few devices are up for the profile, so writes use a substitute profile. The objects are re-encoded later. Their fault tolerance is reduced only in buckets that allow a fallback.
       command: dwctl device list
       runbook: docs/how-to/buckets.md#choose-a-profile
 - name: 'dwd: requests'
@@ -410,8 +410,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: S3 requests fail at {{ $labels.node }}
-      description: The node answers many requests with a server error, or tells their senders to slow down. Its clients wait and try again. The rules on error budgets say when that gets urgent.
+      summary: High S3 error rate on {{ $labels.node }}
+      description: The node is responding to many requests with a server error or `SlowDown`. Clients back off and retry. The error budget alerts fire if this becomes urgent.
       command: dwctl why cluster
       runbook: docs/how-to/troubleshooting.md#find-out-what-happened
   - alert: RequestsShed
@@ -421,8 +421,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Node {{ $labels.node }} sheds requests
-      description: More requests come than the node may serve at once, and some find no place in time. Clients get `SlowDown` and try again later.
+      summary: Node {{ $labels.node }} is overloaded and shedding requests
+      description: The node has reached its limit of concurrent requests, and some requests time out in the queue. Clients receive `SlowDown` and retry later.
       command: dwctl top
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
   - alert: ConnectionsRefused
@@ -432,8 +432,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The {{ $labels.listener }} port of {{ $labels.node }} turns connections away
-      description: The listener is at its limit of connections, in all or from one address. Some clients cannot connect.
+      summary: The {{ $labels.listener }} listener on {{ $labels.node }} is rejecting connections
+      description: The listener has reached its total or per-address connection limit. Some clients cannot connect.
       command: dwctl config show {{ $labels.node }}
       runbook: docs/how-to/serve-s3.md#use-a-load-balancer
   - record: dwd:traffic_unusual:seen
@@ -452,7 +452,7 @@ groups:
       severity: info
     annotations:
       summary: S3 traffic is unusual for this hour of the week
-      description: The last hour had far more or far fewer requests than the same hour of the last four weeks. A fall can mean that clients do not reach the cluster. A rise can be a client that runs wild.
+      description: The request rate in the last hour was far above or below the same hour in the last four weeks. A drop can mean that clients cannot reach the cluster. A spike can mean a runaway client.
       command: dwctl top
       runbook: docs/how-to/monitoring.md#watch-a-cluster
   - record: dwd:commits_unusually_slow:seen
@@ -471,7 +471,7 @@ groups:
       severity: info
     annotations:
       summary: Commits are unusually slow for this time of day
-      description: Changes of metadata take far longer than at the same time on the last seven days. Every write waits for a commit, whatever its size.
+      description: Metadata commits are taking much longer than at the same time on the last seven days. All writes are slower, because each one waits for a commit regardless of its size.
       command: dwctl debug perf
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
 - name: 'dwd: security'
@@ -484,7 +484,7 @@ groups:
       severity: warning
     annotations:
       summary: The certificate of {{ $labels.node }} is not being renewed
-      description: A node renews its certificate when a third of its life is left. This one has not. When it ends, the other nodes refuse this one.
+      description: A node renews its certificate when a third of its lifetime remains. This node has not done so. When the certificate expires, the other nodes will reject this node.
       command: dwctl node show {{ $labels.node }}
       runbook: docs/how-to/certificates.md#recover-from-expired-certificates
   - alert: CertificateAboutToEnd
@@ -494,8 +494,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The certificate of {{ $labels.node }} is about to end
-      description: Renewing has been failing for most of the time that there was for it. When it ends, the other nodes refuse this one. Nodes that joined together end together.
+      summary: The certificate of {{ $labels.node }} expires soon
+      description: Renewal has been failing for most of the renewal window. When the certificate expires, the other nodes will reject this node. Certificates of nodes that joined together expire together.
       command: dwctl node show {{ $labels.node }}
       runbook: docs/how-to/certificates.md#recover-from-expired-certificates
   - alert: AuthorityEnding
@@ -505,8 +505,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The certificate authority {{ $labels.authority }} ends soon
-      description: An authority that the nodes trust ends within half a year. It does not renew itself. Every certificate that it signed ends with it, and the cluster stops.
+      summary: Certificate authority {{ $labels.authority }} expires soon
+      description: A CA that the nodes trust expires within 180 days. CAs are not renewed automatically. All certificates signed by this CA expire with it, and the cluster stops working.
       command: dwctl cluster authority show
       runbook: docs/how-to/certificates.md#rotate-the-certificate-authority
   - alert: OperatorCertificateEnding
@@ -516,8 +516,8 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: The certificate of the operator {{ $labels.operator }} is ending
-      description: Any use of dwctl renews an operator's certificate. This operator has not used it for a long time. After the end, the operator and any script that acts as them are locked out.
+      summary: The certificate of operator {{ $labels.operator }} expires soon
+      description: dwctl renews an operator's certificate automatically when it is used. This operator has not used dwctl for a long time. After expiry, the operator and any scripts that use this identity are locked out.
       command: dwctl operator show {{ $labels.operator }}
       runbook: docs/how-to/access.md#add-an-operator
   - alert: SignInsRefused
@@ -527,8 +527,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Many callers fail to authenticate at the {{ $labels.door }} door
-      description: Somebody guesses keys or tokens, or an application goes on with one that was revoked. They were all refused. If it is an application of yours, it does not work.
+      summary: High rate of authentication failures on the {{ $labels.door }} API
+      description: Someone is guessing keys or tokens, or an application is still using revoked credentials. All of these requests were rejected. If they come from one of your applications, it is not working.
       command: dwctl security status
       runbook: docs/how-to/encryption.md#rotate-keys
   - alert: AttackSeen
@@ -537,8 +537,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The detector {{ $labels.detector }} has seen an attack
-      description: Somebody guesses secrets, probes for keys or buckets, or uses a key in a way that its owner does not. A key may be slowed or locked out. If the requests were an application's own, it may not work.
+      summary: Possible attack detected by {{ $labels.detector }}
+      description: A client is guessing secrets, probing for keys or buckets, or using a key in an unusual way. A key may be throttled or locked out. If the requests came from a legitimate application, it may stop working.
       command: dwctl security events --detector {{ $labels.detector }}
       runbook: docs/how-to/attacks.md#respond-to-an-attack
   - alert: DataUnderAttack
@@ -547,8 +547,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The detector {{ $labels.detector }} has seen objects being destroyed
-      description: A caller with a valid key deletes many objects after a change of privileges, or encrypts them. Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.
+      summary: Destruction of objects detected by {{ $labels.detector }}
+      description: A client with a valid key is deleting many objects after a privilege change, or is encrypting objects. Without versioning or a backup, the objects are lost. The attack continues unless the key was locked out.
       command: dwctl security events --detector {{ $labels.detector }}
       runbook: docs/how-to/attacks.md#respond-to-an-attack
   - alert: SqlInjectionSeen
@@ -557,8 +557,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A query looks like SQL injection by {{ $labels.technique }}
-      description: Somebody attacks an application that sends queries, or probes with a key or token of their own. No query reads more than its caller may. An application may show its own data to the wrong person.
+      summary: Possible SQL injection detected ({{ $labels.technique }})
+      description: Someone is attacking an application that sends queries, or is probing with their own key or token. Queries cannot exceed the caller's permissions, but an application may expose its own data to the wrong user.
       command: dwctl sql history --suspicious
       runbook: docs/how-to/queries.md#limit-and-watch-queries
   - alert: SiemBehind
@@ -568,8 +568,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The sink {{ $labels.sink }} is behind the audit trail
-      description: The sink is down, refuses its token, or takes events more slowly than they come. Whoever watches that sink does not see what happens. It is sent all of it once it is back.
+      summary: Audit log delivery to SIEM sink {{ $labels.sink }} is lagging
+      description: The sink is down, rejects the token, or cannot keep up with the event rate. Recent activity is not visible in the SIEM. The backlog is delivered when the sink recovers.
       command: dwctl security siem list
       runbook: docs/how-to/audit-log.md#send-the-audit-log-to-a-siem
 - name: 'dwd: regions and webhooks'
@@ -581,8 +581,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Region {{ $labels.region }} is out of reach
-      description: The region is down or cut off. From here the two look alike. Its clients may be without service, and changes for it pile up here.
+      summary: Region {{ $labels.region }} is unreachable
+      description: The region is down or partitioned. This region cannot distinguish the two cases. Its clients may have no service, and the replication backlog for it is growing.
       command: dwctl region health
       runbook: docs/how-to/regions.md#add-a-region
   - alert: ReplicationLagging
@@ -592,8 +592,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Replication to {{ $labels.region }} is behind
-      description: The other region lacks changes that were made here some time ago. Those changes would be lost with this region. Readers there see older objects.
+      summary: Replication to {{ $labels.region }} is lagging
+      description: Changes made in this region have not reached the other region in time. If this region fails, those changes are lost. Clients in the other region read stale objects.
       command: dwctl geo lag
       runbook: docs/how-to/regions.md#add-a-region
   - alert: RpoGuardRefusing
@@ -603,8 +603,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Writes are refused to keep a bucket's RPO
-      description: Replication is further behind than a bucket allows. Clients cannot write to that bucket.
+      summary: Writes are being rejected to protect a bucket's RPO
+      description: The replication lag exceeds the bucket's recovery point objective (RPO). Clients cannot write to the bucket.
       command: dwctl geo lag
       runbook: docs/how-to/regions.md#add-a-region
   - alert: ReplicationRefused
@@ -614,8 +614,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Region {{ $labels.region }} refuses some changes
-      description: The other region answers, but does not take some changes. They are kept and tried again. Those objects exist only here.
+      summary: Region {{ $labels.region }} is rejecting replicated changes
+      description: The other region is reachable but rejects some changes. They are kept and retried. The affected objects exist only in this region.
       command: dwctl geo dead-letters list --region {{ $labels.region }}
       runbook: docs/how-to/regions.md#add-a-region
   - alert: ConflictsWaiting
@@ -625,8 +625,8 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: Conflicts wait for a decision
-      description: Two regions wrote the same keys at once, and the bucket leaves the choice to people. The writes that lost are kept, but readers do not see them.
+      summary: Write conflicts need manual resolution
+      description: Two regions wrote the same keys concurrently, and the bucket is set to manual conflict resolution. The conflicting versions are kept, but readers do not see them.
       command: dwctl geo conflict list
       runbook: docs/how-to/regions.md#add-a-region
   - alert: WebhooksFailing
@@ -636,8 +636,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Notifications of buckets do not arrive
-      description: A webhook that is to be told of changes does not take its messages. The application behind it does not learn of new objects, and the events pile up.
+      summary: Bucket notifications are failing
+      description: A webhook is not accepting bucket notifications. The receiving application is not notified of new objects, and the event backlog grows.
       command: dwctl metrics query dwd.notifying.failed --by node
       runbook: docs/notifications.md
   - alert: NotificationOutboxFilling
@@ -647,8 +647,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Undelivered notifications near their bound
-      description: A webhook is down or too slow, and its events fill more than half of a shard's outbox. Once the outbox is full, the longest queue loses its oldest events. Writes go on.
+      summary: The bucket notification outbox is filling up
+      description: A webhook is down or too slow, and its events fill more than half of a shard's outbox. When the outbox is full, the oldest events of the longest queue are dropped. Writes are not affected.
       command: dwctl worker list
       runbook: docs/notifications.md
   - alert: NotificationsDropped
@@ -658,11 +658,11 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Notifications of buckets were lost
-      description: A full outbox lost its oldest events, or another owner took the name of a bucket that had some. The application behind that webhook never hears of those changes.
+      summary: Bucket notifications were dropped
+      description: A full outbox dropped its oldest events, or another owner reused the name of a bucket that had pending events. The receiving application will never be notified of those changes.
       command: dwctl metrics query dwd.notifying.dropped --by node
       runbook: docs/notifications.md
-- name: 'dwd: audit trail'
+- name: 'dwd: audit log'
   rules:
   - alert: AuditTrailBehind
     expr: max by (cluster, node) (dwd_audit_behind_seconds) > 15
@@ -671,8 +671,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The audit trail does not take the acts of {{ $labels.node }}
-      description: The trail's group has no quorum, the node is cut off from it, or it cannot keep up. Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.
+      summary: '{{ $labels.node }} cannot write events to the audit log'
+      description: The audit log's Raft group has no quorum or cannot keep up, or the node is partitioned from it. Requests that require strict auditing are rejected. Other events are queued in the node's spool until it is full.
       command: dwctl raft status 1000000
       runbook: docs/how-to/audit-log.md#repair-the-audit-log
   - alert: AuditTrailFull
@@ -681,8 +681,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: '{{ $labels.node }} refuses audited requests: the audit trail lacks space'
-      description: The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata. Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.
+      summary: '{{ $labels.node }} is rejecting audited requests because the audit log is low on space'
+      description: The audit log is near or at `audit.quota`, or the free space on a data disk is close to the metadata reserve. Audited buckets first reject anonymous and presigned requests, and then all requests. Other buckets are not affected.
       command: dwctl audit status
       runbook: docs/how-to/audit-log.md#repair-the-audit-log
   - alert: AuditGap
@@ -691,8 +691,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Acts on {{ $labels.node }} are missing from the audit trail
-      description: The node's spool overflowed while the trail was unavailable, or a file of the spool was damaged. Those acts are gone. The trail gets a record `audit:ActsLost`, which says how many, and since when.
+      summary: Events from {{ $labels.node }} are missing from the audit log
+      description: The node's spool overflowed while the audit log was unavailable, or a spool file was corrupt. The events are permanently lost. An `audit:ActsLost` record shows how many were lost and since when.
       command: dwctl status
       runbook: docs/how-to/audit-log.md#repair-the-audit-log
   - alert: AuditChainBroken
@@ -701,8 +701,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: '{{ $labels.node }} has found a replica of the audit trail that is wrong'
-      description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
+      summary: '{{ $labels.node }} detected a corrupt audit log replica'
+      description: A replica's records break the hash chain or differ from the other replicas. They were tampered with or corrupted. Reads skip the replica while it is rebuilt. A group with a single voter has no other copy.
       command: dwctl raft status 1000000
       runbook: docs/how-to/audit-log.md#repair-the-audit-log
   - alert: AuditAnchorBehind
@@ -712,8 +712,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The anchor {{ $labels.anchor }} of the audit trail is behind
-      description: The anchor cannot be reached, or it refuses the trail's roots. The trail goes on. But this anchor would not show it if the newest records were rewritten.
+      summary: Audit log anchor {{ $labels.anchor }} is lagging
+      description: The anchor is unreachable or rejects the audit log's signed roots. Auditing continues, but this anchor would not reveal tampering with the most recent records.
       command: dwctl audit status
       runbook: docs/how-to/audit-log.md#retain-the-audit-log
 - name: 'dwd: dependencies'
@@ -725,8 +725,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Nodes run software with known vulnerabilities
-      description: A node's scan of itself has a finding that reaches its threshold, and that nobody has ignored. The flaw is public. Whether an attacker can reach it depends on how dwd uses the component.
+      summary: Nodes are running software with known vulnerabilities
+      description: A node's self-scan found a vulnerability that meets the severity threshold and is not ignored. The vulnerability is public. Whether it is exploitable depends on how dwd uses the component.
       command: dwctl security advisories status
       runbook: docs/how-to/vulnerabilities.md#scan-for-vulnerabilities
   - alert: DependencyScanUnknown
@@ -736,11 +736,11 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Nodes cannot scan themselves for vulnerabilities
-      description: A node's database of advisories is stale, damaged or unsigned, or its online sources fail. New vulnerabilities raise no alert.
+      summary: Vulnerability scans on nodes are incomplete
+      description: A node's advisory database is stale, corrupt or unsigned, or its online sources are failing. New vulnerabilities do not trigger an alert.
       command: dwctl security advisories status
       runbook: docs/how-to/vulnerabilities.md#scan-offline
-- name: 'dwd: objectives and alerts'
+- name: 'dwd: slos and alert delivery'
   rules:
   - alert: SloFastBurn
     expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="fast"}) > 14.4
@@ -749,8 +749,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The error budget of {{ $labels.objective }} burns fast
-      description: The last hour used more than 2 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in two days.
+      summary: The error budget of {{ $labels.objective }} is burning fast
+      description: More than 2 % of the 30-day error budget was consumed in the last hour, and the burn continues. At this rate, the entire budget is exhausted in two days.
       command: dwctl slo explain {{ $labels.objective }}
       runbook: docs/how-to/slos.md#explain-an-error-budget
   - alert: SloMediumBurn
@@ -761,7 +761,7 @@ groups:
       severity: critical
     annotations:
       summary: The error budget of {{ $labels.objective }} has been burning for hours
-      description: The last six hours used more than 5 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in five days.
+      description: More than 5 % of the 30-day error budget was consumed in the last six hours, and the burn continues. At this rate, the entire budget is exhausted in five days.
       command: dwctl slo explain {{ $labels.objective }}
       runbook: docs/how-to/slos.md#explain-an-error-budget
   - alert: SloSlowBurn
@@ -771,8 +771,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The error budget of {{ $labels.objective }} will not last
-      description: The last three days used more than 10 % of the 30-day budget, and it goes on. At this pace the objective is missed.
+      summary: The error budget of {{ $labels.objective }} is on track to run out
+      description: More than 10 % of the 30-day error budget was consumed in the last three days, and the burn continues. At this rate, the objective will be missed.
       command: dwctl slo explain {{ $labels.objective }}
       runbook: docs/how-to/slos.md#explain-an-error-budget
   - alert: ErrorBudgetLow
@@ -782,8 +782,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The error budget of {{ $labels.objective }} is nearly spent
-      description: The last 30 days have used nearly all that the objective allows to go wrong. One more incident misses the objective. Risky jobs wait, where admission is bound to the budget.
+      summary: The error budget of {{ $labels.objective }} is nearly exhausted
+      description: Almost all of the error budget for the last 30 days has been consumed. One more incident will miss the objective. Risky jobs wait if job admission is tied to the error budget.
       command: dwctl slo explain {{ $labels.objective }}
       runbook: docs/how-to/slos.md#explain-an-error-budget
   - alert: ErrorBudgetExhausted
@@ -793,8 +793,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The objective {{ $labels.objective }} is missed
-      description: More went wrong in the last 30 days than the objective allows. Users got less than they were promised.
+      summary: The error budget of {{ $labels.objective }} is exhausted
+      description: There were more errors in the last 30 days than the objective allows. The service level promised to users was not met.
       command: dwctl slo explain {{ $labels.objective }}
       runbook: docs/how-to/slos.md#explain-an-error-budget
   - alert: AlertDeliveryFailed
@@ -802,8 +802,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Alerts do not reach the channel {{ $labels.channel }}
-      description: The channel refused a message, or did not take it however often it was tried. Whoever relies on that channel has missed an alert.
+      summary: Alert delivery to channel {{ $labels.channel }} is failing
+      description: The channel rejected a notification, or all delivery attempts failed. Recipients on this channel have missed an alert.
       command: dwctl alert outbox list --channel {{ $labels.channel }}
       runbook: docs/how-to/alerting.md#send-alerts-to-a-pager
 - name: 'dwd: jobs and backups'
@@ -816,7 +816,7 @@ groups:
       severity: warning
     annotations:
       summary: Job {{ $labels.job_id }} ({{ $labels.kind }}) is stuck
-      description: The job has not advanced for a long time. It is paused, or waits for something. What it began stays half done, and jobs that need the same things wait.
+      description: The job has made no progress for a long time. It is paused or blocked. Its work is incomplete, and jobs that need the same resources are blocked.
       command: dwctl why {{ $labels.job_id }}
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
   - alert: JobFailed
@@ -825,8 +825,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A job of the kind {{ $labels.kind }} has failed
-      description: A job met an error that trying again cannot mend. Its aim was not reached.
+      summary: A {{ $labels.kind }} job failed
+      description: A job failed with an error that retries cannot fix. The job did not complete its work.
       command: dwctl job list --all --kind {{ $labels.kind }}
       runbook: docs/how-to/troubleshooting.md#find-out-what-happened
   - alert: BackupLate
@@ -836,8 +836,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The backup policy {{ $labels.policy }} does not keep up
-      description: A backup is overdue, the last one failed, there is none yet, or the policy misses its RPO. A restore would lose more than the policy promises.
+      summary: Backup policy {{ $labels.policy }} is falling behind
+      description: A backup is overdue, the last backup failed, no backup exists yet, or the policy misses its RPO. A restore would lose more data than the policy allows.
       command: dwctl backup status {{ $labels.policy }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
   - alert: BackupBlocked
@@ -846,8 +846,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The target of the backup policy {{ $labels.policy }} is full or not mounted
-      description: A run or the archiver could not write. A full repository with a prune schedule is pruned at once. No change is backed up until the target takes writes again.
+      summary: The target of backup policy {{ $labels.policy }} is full or not mounted
+      description: A backup or the archiver could not write. A full repository with a prune schedule is pruned immediately. Changes are not backed up until the target is writable again.
       command: dwctl backup status {{ $labels.policy }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
   - alert: BackupDamaged
@@ -857,8 +857,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The repository {{ $labels.repo }} failed its {{ $labels.depth }} verification
-      description: Something in the repository is missing or wrong, or it could not be read in time. Some of its backups may not restore.
+      summary: Repository {{ $labels.repo }} failed its {{ $labels.depth }} verification
+      description: Files in the repository are missing or corrupt, or could not be read in time. Some backups may not be restorable.
       command: dwctl backup repo show {{ $labels.repo }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
   - alert: BackupUnverified
@@ -868,8 +868,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The {{ $labels.depth }} verification of the repository {{ $labels.repo }} is overdue
-      description: The repository has not been verified as often as its schedule says. Damage would go unnoticed until a restore is needed.
+      summary: The {{ $labels.depth }} verification of repository {{ $labels.repo }} is overdue
+      description: The repository has not been verified on schedule. Damage would go unnoticed until a restore is needed.
       command: dwctl backup verify {{ $labels.repo }} --depth {{ $labels.depth }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
 - name: 'dwd: drills'
@@ -880,8 +880,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The drill {{ $labels.scenario }} has failed
-      description: The last rehearsal of this recovery did not work, or missed its RTO or RPO. The real recovery would probably go the same way.
+      summary: Drill {{ $labels.scenario }} failed
+      description: The last drill of this scenario failed, or missed its RTO or RPO. A real recovery would probably have the same problem.
       command: dwctl drill report {{ $labels.scenario }}
       runbook: docs/how-to/drills.md#run-a-drill
   - alert: DrillOverdue
@@ -891,8 +891,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The drill {{ $labels.scenario }} is overdue
-      description: The drill has a schedule, and has not run to its end since it was due. Nobody knows whether this recovery still works.
+      summary: Drill {{ $labels.scenario }} is overdue
+      description: The scheduled drill has not completed since it became due. It is unknown whether this recovery procedure still works.
       command: dwctl drill list
       runbook: docs/how-to/drills.md#run-a-drill
 - name: 'dwd: upgrades'
@@ -904,8 +904,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: An upgrade is left halfway
-      description: An upgrade, a rollback or a finalisation has stopped, is paused, or has lost its job. The cluster serves on, but its nodes may run two releases. No other upgrade can begin.
+      summary: An upgrade has stopped before completion
+      description: An upgrade, rollback or finalization has stopped, is paused, or has lost its job. The cluster keeps serving, but its nodes may run two different releases. No other upgrade can start.
       command: dwctl upgrade status
       runbook: docs/how-to/upgrades.md#upgrade-a-cluster
   - alert: UpgradeNotFinalized
@@ -915,8 +915,8 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: An upgrade is not finalised
-      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and no other upgrade can begin.
+      summary: An upgrade is not finalized
+      description: Every node has run the new release for a week, and finalization is not scheduled. The features of the new release stay disabled, and no other upgrade can start.
       command: dwctl upgrade finalize --dry-run
       runbook: docs/how-to/upgrades.md#upgrade-a-cluster
 - name: 'dwd: compliance'
@@ -926,8 +926,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A check of {{ $labels.framework }} is violated
-      description: Something that an enabled framework demands does not hold, or a self-test was not refused. Every report over this time shows the violation, from when it was found until it is mended.
+      summary: A {{ $labels.framework }} compliance check is violated
+      description: A requirement of an enabled framework is not met, or a forbidden self-test request was not rejected. Every report that covers this period shows the violation, from its detection until it is fixed.
       command: dwctl compliance status
       runbook: docs/how-to/compliance.md#enforce-a-framework
   - alert: BreakGlassUsed
@@ -936,6 +936,6 @@ groups:
       severity: warning
     annotations:
       summary: Emergency access to health information was opened
-      description: Somebody got access without a grant, and nobody else has reviewed it yet. Three days after its end, a use without a review violates HIPAA's check of emergency access.
+      description: Someone used break-glass access instead of a grant, and no one else has reviewed it yet. If the access is not reviewed within three days after it ends, the HIPAA emergency access check is violated.
       command: dwctl compliance break-glass list
       runbook: docs/how-to/compliance.md#give-emergency-access

@@ -67,3 +67,39 @@ class Failover:
         """Whether `risk` is what happened, and not only the least that may have."""
         planned = self.manner not in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
         return self.risk is not None and (planned or self.risk.is_measured)
+
+
+class Partition(StrEnum):
+    """What is broken, as seen from one region. A dead region looks like one that is cut off."""
+
+    NONE = "none"
+    ONE_WAY = "one-way"
+    SINGLE_LINK = "single-link"
+    """Some links are cut, but every region is reached through others."""
+    ISOLATED_MINORITY = "isolated-minority"
+    """Fewer than half of the regions are out of reach: this side can decide."""
+    SPLIT = "split"
+    ISOLATED_MAJORITY = "isolated-majority"
+    """More than half are out of reach."""
+    UNKNOWN = "unknown"
+
+    @property
+    def description(self) -> str:
+        """The kind in plain words, for prose. JSON and metric labels use the value."""
+        return _DESCRIPTIONS[self]
+
+
+_DESCRIPTIONS = {
+    Partition.NONE: "all regions can reach each other",
+    Partition.ONE_WAY: "a link between regions works in only one direction",
+    Partition.SINGLE_LINK: "some links are down, but every region is reachable through others",
+    Partition.ISOLATED_MINORITY: "a minority of the regions is unreachable from this region",
+    Partition.SPLIT: "half of the regions are unreachable from this region, so neither side has a majority",
+    Partition.ISOLATED_MAJORITY: "this region cannot reach most other regions",
+    Partition.UNKNOWN: "no recent reachability report is available",
+}
+
+
+def partition_in_words(value: str) -> str:
+    """Returns a kind that a newer release reports as it is."""
+    return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value

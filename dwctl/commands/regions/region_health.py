@@ -10,6 +10,7 @@ from dwctl.live_view import follow, reporting_errors, show
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, for_terminal, table
+from dwd.base.failovers import partition_in_words
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -82,4 +83,4 @@ def _row(region: RegionHealth) -> tuple[str, ...]:
 def _findings(found: ShowRegionHealthReply) -> list[str]:
     lost = f"; unreachable: {', '.join(found.out_of_reach)}" if found.out_of_reach else ""
     evidence = (f"{region.name}: {line}" for region in found.regions for line in region.evidence)
-    return [f"partition as seen from {found.seen_from}: {found.partition}{lost}", *evidence]
+    return [f"partition as seen from {found.seen_from}: {partition_in_words(found.partition)}{lost}", *evidence]

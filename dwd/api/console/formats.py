@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from dwd.api.console.options import ROOT
 from dwd.base.escaping import visible, visible_lines
+from dwd.base.failovers import partition_in_words
 from dwd.base.manual import help_command
 from dwd.base.units import (
     counted,
@@ -122,6 +123,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "optional": optional,
     "percent": percent,
     "prose": prose,
+    "partition_in_words": partition_in_words,
     "help_command": help_command,
     "sentence": sentence,
     "tame": visible,

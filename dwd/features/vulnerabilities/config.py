@@ -1,4 +1,4 @@
-"""The section `[advisories]` of dwd.toml. It names a program and a key to trust, so no call may set it (ADR 0112)."""
+"""The section `[advisories]` of dwd.toml. It names a program and a key to trust, so no call may set it."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 
 from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.failovers import Failover, FailoverKind
+from dwd.base.failovers import Failover, FailoverKind, Partition
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
@@ -15,14 +15,14 @@ from dwd.base.units import counted, first_few, format_bytes
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.regions.failover.context import FailoverContext
-from dwd.regions.failover.core.health_matrix import Matrix, Partition
+from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.messages import RegionStanding
 
 REGION, TO, REASON = "region", "to", "reason"
 REASON_CHARACTERS_MAX = 200
 STAYS_BEHIND = (
-    "not transferred to the target region: bucket notifications, API tokens, operators, compliance "
-    "frameworks, settings, backup policies"
+    "not transferred to the target region: bucket notifications, API tokens, operators, cluster-wide "
+    "compliance frameworks, settings, backup policies"
 )
 
 

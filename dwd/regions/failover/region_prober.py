@@ -14,6 +14,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.failovers import Partition
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
@@ -21,7 +22,7 @@ from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.core.control.replication.commands import GetCharter, GetOutlook, KeepOutlook
 from dwd.meta.core.control.replication.federation_config import federation_of
 from dwd.regions.failover import isolation
-from dwd.regions.failover.core.health_matrix import Matrix, Partition
+from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.phi import Detector
 from dwd.regions.failover.core.reports import (
     FRESH_MS,

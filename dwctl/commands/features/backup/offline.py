@@ -1,6 +1,6 @@
 """Does the work of the backup verbs that need no cluster.
 
-This is the one module of dwctl that imports `dwd.features.backup` (ADR 0059). Import it only inside a verb: it is slow
+This is the one module of dwctl that imports `dwd.features.backup`. Import it only inside a verb: it is slow
 to load.
 """
 

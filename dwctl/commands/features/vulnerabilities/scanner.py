@@ -1,4 +1,4 @@
-"""Runs scans on this machine, where no cluster is needed (ADR 0111). It is imported only when a scan runs."""
+"""Runs scans on this machine, where no cluster is needed. It is imported only when a scan runs."""
 
 from __future__ import annotations
 

@@ -227,7 +227,7 @@ class Recorder:
             await self._gather_burst(batch, waiting, until=began + GATHER_SECONDS_MAX)
 
     async def _gather_burst(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
-        """A commit costs as much as many requests, so it waits for those that are still coming (ADR 0144).
+        """A commit costs as much as many requests, so it waits for those that are still coming.
 
         A glance takes a whole turn of the event loop. So a busy node waits longer than an idle one.
         """

@@ -1,7 +1,7 @@
 """Looks for SQL injection in the text of a statement and in its parameters.
 
 The watch is an alarm and no defence: parameters never enter text, and the grammar only reads. So it prefers missing an
-attack to accusing an analyst (ADR 0129). A text is judged as a query that an application has pasted a payload into.
+attack to accusing an analyst. A text is judged as a query that an application has pasted a payload into.
 A value is judged by what it would do if an application pasted it into a query.
 """
 

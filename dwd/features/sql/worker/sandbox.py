@@ -1,4 +1,4 @@
-"""What a worker gives up before it sees a query, in case a query ever breaks out of DuckDB (ADR 0125).
+"""What a worker gives up before it sees a query, in case a query ever breaks out of DuckDB.
 
 Each step takes hold or not, by the kernel and by the daemon's privileges. The worker tells the daemon which did.
 

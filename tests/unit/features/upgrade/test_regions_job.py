@@ -13,6 +13,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.failovers import Partition
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
 from dwd.features.upgrade.core.preflight import Check, passed, require_clear
@@ -33,7 +34,6 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records, numbered
 from dwd.regions.failover import region_prober
-from dwd.regions.failover.core.health_matrix import Partition
 from dwd.regions.replication import lag_watch, sender
 from dwd.regions.replication.messages import Offer
 from dwd.runtime.clock import SystemRng

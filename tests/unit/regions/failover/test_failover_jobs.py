@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, OutcomeUnknown, SafetyRefused, Unavailable
-from dwd.base.failovers import FailoverKind, Outcome
+from dwd.base.failovers import FailoverKind, Outcome, Partition
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
@@ -25,7 +25,6 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.failover import isolation, planned, region_prober, removal
 from dwd.regions.failover.auto_failover import AutoFailover
-from dwd.regions.failover.core.health_matrix import Partition
 from dwd.regions.failover.kinds import failover_kinds
 from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.write_gate import WriteGate

@@ -2,7 +2,7 @@
 
 An upgrade lowers the partition by one ordinal at a time. A pod below it keeps its release, even if it is evicted. A
 partition cannot roll back one pod in the middle, and a broken pod must be rolled back first. So a rollback uses the
-strategy OnDelete, and its last step restores the rolling strategy (ADR 0171).
+strategy OnDelete, and its last step restores the rolling strategy.
 """
 
 from __future__ import annotations
