@@ -58,7 +58,7 @@ def declared() -> tuple[Instrument, ...]:
 def reference() -> str:
     """Returns the text of docs/metrics.md."""
     areas = groupby(declared(), key=lambda instrument: instrument.name.split(".")[1])
-    return HEAD + "".join(f"\n## {area}\n\n" + "".join(map(_entry, members)) for area, members in areas)
+    return HEAD + "".join(f"\n## `{area}`\n\n" + "".join(map(_entry, members)) for area, members in areas)
 
 
 def catalogue_text() -> str:

@@ -113,7 +113,7 @@ INSTEAD = (
     Line("context find 10.0.0.7:7400"),
     Line("context trust a.pem"),
     Line(f"device show {ID}"),
-    Line("doctor", {"CheckResult.state": "warning", "CheckResult.fault": "A node does not answer"}),
+    Line("doctor", {"CheckResult.state": "warning", "CheckResult.fault": "A node is down"}),
     Line("doctor --json", piped=True),
     Line("geo conflict get photos index.json lost.json --side loser", EMPTY),
     Line("geo conflict replay photos 2026/03/cat.jpg"),

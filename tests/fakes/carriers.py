@@ -104,7 +104,7 @@ class MemoryWire:
         return mine
 
     async def _run(self, its: MemoryEnd, back: Pipe, there: Pipe) -> None:
-        reason: DwError = Unavailable("twin.over", "the node ended the stream")
+        reason: DwError = Unavailable("twin.over", "the node closed the stream")
         try:
             await self._serve(its)
             await back.finish()

@@ -25,7 +25,7 @@ def parts_of(statement: Statement) -> Iterator[Part]:
         raise Unauthenticated("sql.revoked_key", "the key was revoked")
     found = re.fullmatch(r"rows (\d+)( wide)?( then fail)?|changes", text)
     if found is None:
-        raise Failure.SYNTAX.error("no query begins here", position=1)
+        raise Failure.SYNTAX.error("expected the start of a query", position=1)
     yield Progress(fraction=None, scanned_bytes=0)
     yield Head(columns=(Column(name="n", type="DATE" if text == "changes" and runs else "VARCHAR"),))
     count = int(found[1] or 0) if runs else 0

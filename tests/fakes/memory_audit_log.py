@@ -69,7 +69,7 @@ class MemoryAuditLog:
 
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
         if first < self._first:
-            raise NotFound("audit.trimmed", f"the trail begins at record {self._first}", first=self._first)
+            raise NotFound("audit.trimmed", f"the audit log starts at record {self._first}", first=self._first)
         return tuple(self.records[first - 1 : first - 1 + limit])
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:

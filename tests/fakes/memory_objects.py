@@ -174,7 +174,7 @@ class MemoryObjects:
 
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
         await self.bucket(caller, bucket, deadline=deadline)
-        raise InvalidArgument("geo.no_federation", "this cluster is in no federation")
+        raise InvalidArgument("geo.no_federation", "this cluster is not part of a federation")
 
     def serving_url(self, bucket: str) -> str:
         return ""

@@ -48,5 +48,5 @@ class MemoryRebuilds:
                 if node in self.after:
                     await self.after[node]()
         except TimeoutError as error:
-            raise DeadlineExceeded("rpc.deadline", "no answer in time") from error
+            raise DeadlineExceeded("rpc.deadline", "the call timed out") from error
         return report

@@ -69,7 +69,7 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
     ask(own, "user", "create", "forgotten")
     ask(own, "compliance", "enable", "soc2", "--yes")
     scope = ask(own, "compliance", "report", "soc2", "--from", "1h")["assessment"]["scope"]
-    assert scope.startswith("the whole cluster; covered only in part: the cluster (from ")
+    assert scope.startswith("the whole cluster; only partly covered: the cluster (from ")
     review = ask(own, "compliance", "review", "open", "--due", "1s", "--yes")
     assert reaches("violated")["status"]["since_unix_ms"] >= review["due_unix_ms"]
 
@@ -93,5 +93,5 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
     ask(own, "compliance", "verify", str(file), "--key", ask(own, "audit", "key")["public_key"])
     admin.post("/ui/compliance", action="open-incident", title="by the console")
     admin.post("/ui/compliance/incidents/i1", action="close", cause="a test")
-    assert "ended the access of user/forgotten" in admin.get("/ui/compliance/incidents/i2").text
+    assert "revoked the access of user/forgotten" in admin.get("/ui/compliance/incidents/i2").text
     assert ask(own, "incident", "show", "i1")["incident"]["cause"] == "a test"

@@ -79,7 +79,7 @@ def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(tmp_path: Path
             daemon.send_signal(signal.SIGKILL)
             _ = daemon.wait(10)
     said = [json.loads(line) for line in folder.log(node.name).read_text().splitlines() if line.startswith("{")]
-    (reason,) = [line for line in said if line["event"] == "this node must stop"]
+    (reason,) = [line for line in said if line["event"] == "fatal error, stopping this node"]
     assert reason["level"] == "critical"
     assert "EIO while syncing" in reason["error"]
 

@@ -48,7 +48,7 @@ def test_everything_acknowledged_is_there_and_no_device_failed_when_descriptors_
         assert len(after) == 5
         assert read(s3, stored + after) == stored + after
         assert set(some) <= set(stored)
-        for said in ("taken out of service", "this node must stop", "stops serving"):
+        for said in ("taken out of service", "fatal error, stopping this node", "stops serving"):
             assert said not in daemon.text()
         assert daemon.end() == 0
     with node.daemon() as daemon:

@@ -58,7 +58,7 @@ def test_bucket_and_its_object_are_explained_while_they_live_and_remembered_afte
     kinds = [one["kind"] for one in events(cluster, "--bucket", name, "--since", "1h")]
     assert kinds == ["bucket.created", "bucket.deleted"]
     gone = why(cluster, name)
-    assert (gone["standing"], gone["events"][-1]["kind"]) == ("it does not exist any more", "bucket.deleted")
+    assert (gone["standing"], gone["events"][-1]["kind"]) == ("no longer exists", "bucket.deleted")
     assert why(cluster, "shard/1")["what"] == "shard"
     assert cluster.dwctl("events", "--node", "n99").code == 3
 
@@ -125,7 +125,7 @@ def test_shards_failovers_and_goals_are_explained(make_cluster: Callable[..., Cl
 
     job = cluster.dwctl("shard", "split", "1", "--yes").good().json["job"]
     gone = why(cluster, "1")
-    assert (gone["what"], gone["standing"]) == ("shard", "it does not exist any more")
+    assert (gone["what"], gone["standing"]) == ("shard", "no longer exists")
     assert [one["kind"] for one in events(cluster, "--job", job)] == ["job.started", "shard.split", "job.done"]
 
     leader = cluster.leader()

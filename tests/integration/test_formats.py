@@ -131,7 +131,7 @@ def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(
         assert f"is newer than the node (dwd {past})" in run("dwctl.main", "node", "list", env=node.env).good().err
     with node.daemon() as daemon:
         node.wait_ready(daemon)
-        assert "a setting has a former name" in daemon.text()
+        assert "a setting uses a deprecated name" in daemon.text()
         old = run("dwctl.main", "bucket", "list", env=node.env, source=tagged).good()
         assert (f"is older than the node (dwd {THIS})" in old.err, "load" in old.out) == (True, True)
     node.source = tagged

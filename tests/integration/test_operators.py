@@ -164,7 +164,7 @@ def test_operator_whose_certificate_was_lost_comes_back_through_a_node(cluster: 
             "operator-issue", "test-lost", "--config", str(cluster.config("n2")), "--out", str(found), "--json"
         )
         assert issued.good().json["role"] == "auditor"
-        until("the node says so", lambda: "operator issued on a node" in log())
+        until("the node says so", lambda: "operator certificate issued on a node" in log())
     catch_up(cluster)
     assert refused(cluster, context, "cluster", "status") == "operator.other_key"
     cluster.dwctl("cluster", "status", "--context", str(found / "cluster.json")).good()

@@ -44,7 +44,7 @@ def test_a_bucket_changes_its_profile_while_clients_read_and_write(cluster: Clus
 def test_what_the_cluster_cannot_hold_is_refused_and_says_what_is_missing(cluster: Cluster) -> None:
     profiles = {p["name"]: p for p in cluster.dwctl("profile", "list").good().json["profiles"]}
     assert profiles["rs-4-2"]["missing"] == ""
-    assert profiles["standard"]["missing"] == "needs 9 devices, the cluster has 6"
+    assert profiles["standard"]["missing"] == "needs 9 devices, but the cluster has 6"
     refused = cluster.dwctl("bucket", "create", "too-wide", "--profile", "standard")
     assert (refused.code, refused.json["error"]["code"]) == (2, "blocks.too_few_devices")
     with bucket(cluster, "wide") as name:

@@ -62,7 +62,7 @@ def mended(cluster: Cluster, name: str, tells: Callable[[], str]) -> None:
         return "out of quarantine" in tells()
 
     until(f"{name} to be re-seeded", look, seconds=MEND_SECONDS)
-    assert "a scan found other rows than were written" in tells()
+    assert "scan found corrupt metadata rows" in tells()
     assert "replica is quarantined" in tells()
 
 

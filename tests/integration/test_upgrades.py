@@ -147,7 +147,7 @@ def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path,
 def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: Path) -> None:
     with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
         lab.ask("upgrade", "start", CRASHING, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
-        last = {f"n2 is watched for another {format_duration(seconds)}" for seconds in range(SOAK_SECONDS // 4)}
+        last = {f"n2 is being monitored for another {format_duration(seconds)}" for seconds in range(SOAK_SECONDS // 4)}
         await_upgrade(lab, "the soak is nearly over", lambda found: found["job"]["blocker"] in last)
         with suppress(BaseError):
             store_of({**lab.document["s3"], "endpoint": lab.document["s3"]["endpoints"][1]}, BUCKET).get(wheels.POISON)

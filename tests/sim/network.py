@@ -129,7 +129,7 @@ class Network:
         """As `GrpcPeers.leader_changed`."""
         for pending in tuple(self._pending):
             if pending.source is source and pending.group == group and pending.target != leader:
-                self._give_up(pending, "the group has another leader now")
+                self._give_up(pending, "the group has a new leader")
 
     def _give_up(self, pending: _Pending, why: str) -> None:
         if not pending.future.done():
@@ -160,7 +160,7 @@ class Network:
             async with asyncio.timeout(seconds):
                 return await future
         except TimeoutError as error:
-            raise unanswered(mutation, "no answer in time") from error
+            raise unanswered(mutation, "the call timed out") from error
         finally:
             self._pending.pop(pending, None)
 
@@ -237,8 +237,8 @@ def _settle(pending: _Pending, result: Any, failure: DwError | None) -> None:
 
 def unanswered(mutation: bool, why: str) -> DwError:
     if mutation:
-        return OutcomeUnknown("sim.no_answer", f"a proposal was sent and got no answer: {why}")
-    return Unavailable("sim.no_answer", f"no answer from the node: {why}")
+        return OutcomeUnknown("sim.no_answer", f"no response to a proposal: {why}")
+    return Unavailable("sim.no_answer", f"no response from the node: {why}")
 
 
 class SimTransport:

@@ -51,7 +51,7 @@ class SimLane:
 
     def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._last is not None:
-            raise Unavailable("runtime.lane_closed", "the lane takes no more work")
+            raise Unavailable("runtime.lane_closed", "the lane is closed and accepts no more work")
         return self._add(work)
 
     def close(self, last: Callable[[], object]) -> None:

@@ -371,7 +371,7 @@ class SimRebuilds:
 
         world._start(target())
         if world.orders_time_out and world.random.random() < TIMEOUT_SHARE:
-            raise DeadlineExceeded("rpc.deadline", "no answer in time")
+            raise DeadlineExceeded("rpc.deadline", "the call timed out")
         await asyncio.wait(world.actors[-1:])
         if not reports:
             raise Unavailable("rpc.unavailable", "the target died")

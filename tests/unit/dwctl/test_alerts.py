@@ -121,7 +121,7 @@ def test_history_shows_no_mtta_when_nothing_was_acknowledged(dwctl: Dwctl, node:
 
 def test_status_and_top_show_alerts() -> None:
     status = admin_pb2.ClusterStatusReply(alerts=admin_pb2.AlertCounts(critical=1, muted=2), now_unix_ms=61_000)
-    assert alerts_line(status) == "alerts: 1 critical, 2 muted (dwctl alert list); no channel tells anybody"
+    assert alerts_line(status) == "alerts: 1 critical, 2 muted (dwctl alert list); no notification channel is configured"
     assert not alerts_line(admin_pb2.ClusterStatusReply())
     shown = {one.name: one for one in panels(diagnosis_pb2.Overview(status=status, alerts=[ALERT]), Rates())}
     (row,) = shown["alerts"].rows

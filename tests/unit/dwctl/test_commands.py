@@ -175,7 +175,7 @@ def test_what_an_earlier_daemon_leaves_out_is_zero_and_not_unknown(dwctl: Dwctl,
 def test_copies_on_a_node_that_is_to_leave_are_not_where_they_belong(dwctl: Dwctl, node: Node) -> None:
     node.answers["HealStatus"] = heal_pb2.HealStatusReply(pace="auto", by_shard=True, degraded=0, exposed=0, stranded=4)
     told = dwctl("heal", "status").out
-    assert "fully redundant; 4 cannot leave their devices before others come" in told
+    assert "fully redundant; 4 cannot be moved until more devices are added" in told
 
 
 def object_reply(data: bytes, etag: str, *, size: int | None = None) -> list[pb.GetObjectReply]:

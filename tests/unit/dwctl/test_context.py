@@ -25,7 +25,7 @@ def test_option_wins_over_environment_wins_over_the_current_context(
         path.parent.mkdir()
         path.write_text(cluster.read_text())
         paths.append(path)
-    with pytest.raises(NotFound, match="no cluster is chosen"):
+    with pytest.raises(NotFound, match="no cluster is selected"):
         context.find_cluster(None)
     context.remember("one", paths[0])
     assert context.find_cluster(None).path == paths[0]

@@ -31,7 +31,7 @@ LONG = "dwctl backup policy set nightly --repo REPO --schedule daily --continuou
 def report(state: str, *, findings: int = 1, missing: tuple[str, ...] = ()) -> pb.RunChecksReply:
     found = pb.RunChecksReply(nodes=3, nodes_examined=3)
     check = found.checks.add(
-        name="clock", fault="A clock is wrong", consequence="It hurts.", state=state, missing=missing
+        name="clock", fault="A node has clock skew", consequence="It hurts.", state=state, missing=missing
     )
     for k in range(findings):
         check.findings.add(severity=state, subject=f"n{k}", evidence="it is late", command=f"{LONG} # on any node")
@@ -42,7 +42,7 @@ def report(state: str, *, findings: int = 1, missing: tuple[str, ...] = ()) -> p
 def test_doctor_tells_evidence_consequence_and_command(dwctl: Dwctl, node: Node) -> None:
     node.answers["RunChecks"] = report("warning", findings=7)
     ran = dwctl("doctor", "--skip", "memory")
-    assert ran.out.splitlines()[:2] == ["warning     A clock is wrong (clock)", "  seen      n0: it is late"]
+    assert ran.out.splitlines()[:2] == ["warning     A node has clock skew (clock)", "  seen      n0: it is late"]
     assert ran.out.splitlines()[6:] == [
         "            and 2 more: dwctl doctor --all",
         "  so        It hurts.",

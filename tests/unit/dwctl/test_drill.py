@@ -79,12 +79,12 @@ def test_drill_fails_when_only_its_client_missed_the_rto(dwctl: Dwctl, node: Nod
     assert not judged(good).failures
     late = judged(replace(good, client_rto=Figure(objective_seconds=60, seconds=61, basis="at a client")))
     assert late.longer_rto() == late.client_rto
-    assert b"RTO at a client</td>" in signed(late, "html", KEY)
+    assert b"Client RTO</td>" in signed(late, "html", KEY)
     node.answers["GetDrillReport"] = drills_pb2.DrillReportFile(job="j7", content=signed(late, "json", KEY))
     *_, rto, at_client, _, why = dwctl("drill", "report", "j7").out.splitlines()
     assert (rto.split()[:2], at_client.split()[0]) == (["RTO", "3.0"], "RTO")
     assert at_client.endswith(": at a client")
-    assert "RTO at a client is" in why
+    assert "Client RTO is" in why
 
 
 def test_compare_holds_each_run_against_the_last_of_its_kind(dwctl: Dwctl, node: Node) -> None:

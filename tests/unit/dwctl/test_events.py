@@ -92,7 +92,7 @@ def test_follow_says_what_it_cannot_show(dwctl: Dwctl, node: Node, monkeypatch: 
     answer_in_turn(node, monkeypatch, page(2, newest=2), stale, stale, page(7, oldest=7, newest=7), KeyboardInterrupt())
     ran = dwctl("events", "-f", "--limit", "0")
     assert ran.out == f"e7  {WHEN}  text 7\n"
-    assert ran.err.splitlines()[:3] == [events.STALE, "events before e7 were forgotten meanwhile", "up to date again"]
+    assert ran.err.splitlines()[:3] == [events.STALE, "events before e7 were pruned before they could be shown", "up to date again"]
 
 
 def test_one_event_is_shown_with_its_chain(dwctl: Dwctl, node: Node) -> None:
@@ -103,10 +103,10 @@ def test_one_event_is_shown_with_its_chain(dwctl: Dwctl, node: Node) -> None:
         f"e5  {WHEN}  text 5 (cause: e3)",
         "  kind: node.down (info)",
         "  about: node/n1",
-        "what led to it:",
-        "  e1 (not shown, or not kept any more)",
+        "causes:",
+        "  e1 (not shown, or no longer retained)",
         f"  e3  {WHEN}  text 3 (cause: e1)",
-        "what followed from it:",
+        "effects:",
         f"  e6  {WHEN}  text 6 (cause: e5)",
     ]
 

@@ -67,14 +67,14 @@ def test_show_tells_shares_and_the_layouts_still_in_use(dwctl: Dwctl, node: Node
     node.answers["ShowLayout"] = view()
     shown = dwctl("layout", "show")
     assert shown.code == 0
-    assert "layout 3 is still in use: 2 blocks lie by it" in shown.err
+    assert "layout 3 is still used by 2 blocks" in shown.err
     assert "a\t\tn1\t0000000000000001\t10\t33.33 %\t33.33 %\t1024\t+0.0 %\tup" in shown.out.splitlines()
     assert dwctl("layout", "show", "--json").document["epochs"][1]["blocks"] == 2
 
 
 @pytest.mark.parametrize(
     ("counted", "told"),
-    [(True, "layout 3 is retired soon: no block lies by it"), (False, "layout 3 may be in use")],
+    [(True, "layout 3 will be retired soon: no block uses it"), (False, "layout 3 may be in use")],
 )
 def test_show_says_so_when_no_block_lies_by_an_older_layout(dwctl: Dwctl, node: Node, counted: bool, told: str) -> None:
     unused = view()

@@ -67,7 +67,7 @@ def test_nothing_is_asked_when_an_option_makes_no_sense(dwctl: Dwctl, node: Any,
 
 def test_graph_says_so_when_nothing_was_recorded(dwctl: Dwctl, node: Any) -> None:
     node.answers["QueryMetrics"] = reply()
-    assert dwctl("metrics", "graph", "gateway.sent").out == "nothing was recorded in that time\n"
+    assert dwctl("metrics", "graph", "gateway.sent").out == "no data in this time range\n"
 
 
 def test_line_breaks_at_a_gap() -> None:

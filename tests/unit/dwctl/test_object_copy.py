@@ -143,7 +143,7 @@ async def test_links_pipes_and_partial_files_are_not_uploaded(served: Served, tm
     os.mkfifo(source / "pipe")
     ran = await served.cp("-r", source, "dwd://bkt")
     assert (ran.code, ran.document["skipped"]) == (1, 3)
-    assert ran.document["troubles"][0]["why"] == "its name is not UTF-8"
+    assert ran.document["troubles"][0]["why"] == "the file name is not valid UTF-8"
     assert await held(served.bucket) == {"f": b"1"}
 
 
@@ -206,7 +206,7 @@ async def test_file_is_not_stored_when_it_changes_while_it_is_read(served: Serve
 
     served.meddle = meddle
     ran = await served.cp("-r", source, "dwd://bkt")
-    assert ran.document["troubles"] == [{"path": "big", "why": "the file changed while it was copied"}]
+    assert ran.document["troubles"] == [{"path": "big", "why": "the file changed during the copy"}]
     assert await held(served.bucket) == {}
 
 

@@ -322,7 +322,7 @@ def test_each_address_is_told_when_nobody_listens_or_speaks(
         # The resolver of gRPC asks no name server for a name in .onion (RFC 7686).
         found = refusal(at(context, mute, "127.0.0.1:1", "nowhere.onion:7400", "127.0.0.2"))
     assert (type(found), exit_code(found)) == (Unavailable, Exit.UNAVAILABLE)
-    assert f"{mute} takes connections and says nothing" in found.message
+    assert f"{mute} accepts connections but does not respond" in found.message
     assert "127.0.0.1:1 refuses: Connection refused" in found.message
     assert "127.0.0.2 refuses: not an address" in found.message
     assert "systemctl status dwd" in found.hint

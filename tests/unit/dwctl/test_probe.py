@@ -11,6 +11,6 @@ def test_probe_gives_up_on_a_silent_name_server(monkeypatch):
     monkeypatch.setattr(probe, "STEP_SECONDS", 0.01)
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: over.wait(5) and [])
     try:
-        assert "the name server does not answer" in probe.probe("node.invalid:7400", None, "").finding
+        assert "the name server is not responding" in probe.probe("node.invalid:7400", None, "").finding
     finally:
         over.set()

@@ -41,7 +41,7 @@ def test_profiles_say_what_the_cluster_lacks_for_them(dwctl: Dwctl, node: Node) 
         overhead=1.5,
         survives=3,
         devices_min=9,
-        missing="needs 9 devices, the cluster has 6",
+        missing="needs 9 devices, but the cluster has 6",
     )
     node.answers["ListProfiles"] = profiles_pb2.ListProfilesReply(
         profiles=[FITS, lacks], cluster="6 devices on 6 nodes", tier="smb", default_profile="auto"
@@ -49,7 +49,7 @@ def test_profiles_say_what_the_cluster_lacks_for_them(dwctl: Dwctl, node: Node) 
     ran = dwctl("profile", "list")
     rows = [line.split("\t") for line in ran.out.splitlines()]
     assert rows[1] == ["auto", "rs-4-2", "reed-solomon", "1.50", "2", "6", "fits"]
-    assert rows[2][-1] == "needs 9 devices, the cluster has 6"
+    assert rows[2][-1] == "needs 9 devices, but the cluster has 6"
     assert "buckets that name none get auto" in ran.err
     assert dwctl("profile", "list", "--json").document["profiles"][1]["missing"] == rows[2][-1]
 
@@ -68,12 +68,12 @@ def test_an_explanation_names_reasons_price_and_what_is_written_meanwhile(dwctl:
     lacking = profiles_pb2.ProfileExplanation()
     lacking.CopyFrom(WHY)
     lacking.bucket, lacking.profile, lacking.allow_fallback, lacking.meanwhile = "b", "rs-4-2", True, "replica-3"
-    lacking.stored_as.name, lacking.stored_as.missing = "rs-4-2", "needs 6 devices, the cluster has 3"
+    lacking.stored_as.name, lacking.stored_as.missing = "rs-4-2", "needs 6 devices, but the cluster has 3"
     node.answers["ExplainProfile"] = lacking
     out = dwctl("profile", "explain", "b").out
     assert "bucket b: rs-4-2 is stored as replica-3" in out
     assert "1.50 bytes on devices for a byte as rs-4-2;" in out
-    assert "rs-4-2 needs 6 devices, the cluster has 3; until then replica-3 is written, and upgraded" in out
+    assert "rs-4-2 needs 6 devices, but the cluster has 3; until then, data is written as replica-3 and upgraded later" in out
 
 
 def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) -> None:
@@ -91,7 +91,7 @@ def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) ->
     assert dwctl("bucket", "show", "other").code == Exit.NOT_FOUND
     assert "all regions" not in ran.out
     node.answers["ShowQuota"] = lifecycle_pb2.QuotaInfo(bytes=2048, used_bytes=1024, also_over_all_regions=True)
-    assert "quota over all regions: 1 KiB of 2 KiB" in dwctl("bucket", "show", "b").out
+    assert "quota across all regions: 1 KiB of 2 KiB" in dwctl("bucket", "show", "b").out
     assert node.asked[-1][1].all_regions
 
 
@@ -110,7 +110,7 @@ def test_a_bucket_tells_its_promise_and_how_many_blocks_hold_it(dwctl: Dwctl, no
         stored=[heal_pb2.StoredUnder(profile="replica-3", missing=1, lent=True, blocks=120)],
     )
     out = dwctl("bucket", "show", "b").out
-    assert "promises  the loss of 2 devices; 60 of 120 blocks hold it now (counted 4.0 s ago)" in out
+    assert "tolerates the loss of 2 devices; 60 of 120 blocks hold it now (counted 4.0 s ago)" in out
     assert "  1 cannot be read now\n  2 survive no further loss\n  57 survive the loss of 1 device\n" in out
     assert "stored    120 as replica-3 1 missing on loan" in out
     document = dwctl("bucket", "show", "b", "--json").document["holding"]

@@ -89,9 +89,9 @@ def test_wait_ends_when_somebody_changed_the_members_again(dwctl: Dwctl, node: N
 def test_wait_is_bounded_and_says_what_is_missing(dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft_member, "WAIT_SECONDS", 0.0)
     node.answers["ChangeMembers"] = wanted(1, 2)
-    Steps(node, group(1, membership="pinned", doing="n2 is to become a voter"))
+    Steps(node, group(1, membership="pinned", doing="n2 will be added as a voter"))
     ran = dwctl("raft", "member", "promote", "1", "n2", "--yes")
-    assert (ran.code, "n2 is to become a voter" in ran.err) == (6, True)
+    assert (ran.code, "n2 will be added as a voter" in ran.err) == (6, True)
 
 
 def test_members_are_left_to_the_cluster_again(dwctl: Dwctl, node: Node) -> None:
@@ -119,7 +119,7 @@ def test_transfer_tells_who_leads_now(dwctl: Dwctl, node: Node) -> None:
         group=1, leader="id2", previous="id1", seconds=0.031
     )
     ran = dwctl("raft", "transfer", "1", "--to", "n2")
-    assert ran.out == "group 1 is led by n2, was by n1; it took 31 ms\n"
+    assert ran.out == "transferred leadership of group 1 from n1 to n2 in 31 ms\n"
     assert [r.node for m, r in node.asked if m == "TransferLeadership"] == ["n2"]
 
 

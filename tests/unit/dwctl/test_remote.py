@@ -95,4 +95,4 @@ def test_remotes_are_listed_with_where_their_keys_are(dwctl: Dwctl, node: Node) 
     ]
     node.answers["ListRemotes"] = pb.ListRemotesReply(remotes=remotes)
     rows = [line.split("\t")[:4] for line in dwctl("remote", "list").out.splitlines()]
-    assert rows[-2:] == [["a", "AWS", "r", "AKID"], ["b", "http://m", "r", "of each node's profile p"]]
+    assert rows[-2:] == [["a", "AWS", "r", "AKID"], ["b", "http://m", "r", "from each node's profile p"]]

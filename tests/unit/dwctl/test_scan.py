@@ -40,7 +40,7 @@ def test_scan_fails_until_the_lock_is_updated_and_says_what_changed(dwctl: Dwctl
     assert first.out.endswith("vulnerable: 2 findings (1 high, 1 low) in 2 components\n")
     Path("app.lock").write_text("net==3\nkit==2\n")
     second = dwctl(*LOCKED, *OFFLINE)
-    assert (second.code, "gone since the last scan: CVE-1" in second.err) == (0, True)
+    assert (second.code, "no longer found since the last scan: CVE-1" in second.err) == (0, True)
     assert dwctl(*LOCKED, *OFFLINE, "--json").document["gone"] == []
     assert dwctl(*LOCKED, *OFFLINE, "--json", "--against", "first.json").document["gone"][0]["id"] == "CVE-1"
     assert dwctl(*LOCKED, *OFFLINE, "--fail-on", "low").code == 1

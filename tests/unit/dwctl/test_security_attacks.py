@@ -13,7 +13,7 @@ BLOCK = pb.Lockout(place="203.0.113.7", answer="lock", detector="spraying", unti
 
 def test_status_says_why_nothing_is_watched_or_counted(dwctl: Dwctl, node: Node) -> None:
     node.answers["GetSecurityStatus"] = pb.SecurityStatus(why_not="it is off")
-    assert "Attacks are not watched for: it is off." in dwctl("security", "status").out
+    assert "Attack detection is off: it is off." in dwctl("security", "status").out
     node.answers["GetSecurityStatus"] = pb.SecurityStatus(watching=True, why_not="no leader")
     assert "the counts are not known: no leader." in dwctl("security", "status").out
 
@@ -38,7 +38,7 @@ def test_allow_list_is_kept_and_no_time_is_never_taken_for_for_ever(dwctl: Dwctl
     node.answers["ListAllowances"] = pb.ListAllowancesReply(allowances=[entry])
     adding = ("security", "allow", "add", "user/ann", "--detector", "rate", "--comment", "load test", "--for")
     assert (dwctl(*adding, "0s").code, node.asked) == (2, [])
-    assert "user/ann is left alone by rate" in dwctl(*adding, "1h").out
+    assert "user/ann is exempt from rate" in dwctl(*adding, "1h").out
     assert node.asked[0][1].seconds == 3_600
     assert "user/ann\trate\tnever" in dwctl("security", "allow", "list").out
     assert "watched again" in dwctl("security", "allow", "remove", "user/ann").out

@@ -47,7 +47,7 @@ def test_hot_keys_come_with_their_error_bounds(dwctl: Dwctl, node: Node) -> None
     node.answers["ListHotKeys"] = pb.ListHotKeysReply(keys=[key], unlisted=12, remarks=["shard 4: one key"])
     ran = dwctl("shard", "hot")
     assert ran.out.splitlines()[1] == "b/logo\t4\t900\t3.5\t75%"
-    assert ran.err == "no other key had more than 12 operations a second\nshard 4: one key\n"
+    assert ran.err == "no other key exceeded 12 operations per second\nshard 4: one key\n"
 
 
 def test_forecast_shows_its_past_error(dwctl: Dwctl, node: Node) -> None:

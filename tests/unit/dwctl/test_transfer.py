@@ -61,6 +61,6 @@ def test_mirrors_are_listed_with_their_lag(dwctl: Dwctl, node: Node) -> None:
     rows = [line.split("\t")[:5] for line in dwctl("bucket", "mirrors").out.splitlines()]
     assert rows[-2:] == [
         ["j1", "running", "s3://a on m", "b", "1 min 30 s"],
-        ["j2", "paused", "c", "s3://d on m", "not in step yet"],
+        ["j2", "paused", "c", "s3://d on m", "not synced yet"],
     ]
     assert dwctl("bucket", "mirrors", "--json").document["mirrors"][1]["lag_seconds"] is None

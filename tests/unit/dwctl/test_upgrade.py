@@ -27,7 +27,7 @@ from tests.unit.dwctl.conftest import Node, Ran
 Dwctl = Callable[..., Ran]
 PLAN = jobs_pb2.JobPlanInfo(steps=["canary"], lines=["n2 goes first"], hash="ab" * 32)
 ROLLING = pb.UpgradeStatus(
-    summary="the upgrade goes from node to node",
+    summary="the upgrade is rolling out",
     upgrade=pb.UpgradeInfo(number=1, source="1.0.0", target="1.1.0", phase="rolling"),
     nodes=[pb.UpgradeNode(name=f"n{n}", release=release) for n, release in enumerate(("1.0.0", "1.1.0", ""), start=1)],
     passages=[

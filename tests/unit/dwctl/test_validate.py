@@ -33,7 +33,7 @@ def test_value_is_sent_as_typed_and_its_refusal_exits_1(dwctl: Dwctl, node: Node
     assert node.asked[-1][1].value == b"\xff"
     assert (told.code, told.out) == (
         1,
-        "refused by the rule length: bucket.name takes 3 to 63 characters\n  Not valid.\n",
+        "rejected by rule length: bucket.name takes 3 to 63 characters\n  Not valid.\n",
     )
     node.answers["TestField"] = pb.Verdict(accepted=True)
     assert dwctl("validate", "test", "bucket.name", "good").out == "bucket.name takes it\n"
@@ -61,8 +61,8 @@ def test_file_is_tried_against_the_rules_of_a_bucket(dwctl: Dwctl, node: Node, t
     file = tmp_path / "tom.jpg"
     file.write_bytes(b"no picture")
     broken = pb.FieldRule(name="types", allowed="image/*")
-    node.answers["TestBucketRules"] = pb.Verdict(broken=broken, message="The bucket's rule types takes image/*.")
+    node.answers["TestBucketRules"] = pb.Verdict(broken=broken, message="The bucket rule types accepts image/*.")
     told = dwctl("bucket", "rules", "test", "photos", "cats/tom.jpg", str(file))
     asked = node.asked[-1][1]
     assert (asked.key, asked.content_type, asked.size, asked.head) == ("cats/tom.jpg", "image/jpeg", 10, b"no picture")
-    assert (told.code, told.out) == (1, "refused by the rule types: The bucket's rule types takes image/*.\n")
+    assert (told.code, told.out) == (1, "rejected by rule types: The bucket rule types accepts image/*.\n")

@@ -192,7 +192,7 @@ class Still:
     async def held(self, node: NodeId) -> Held:
         found = self._held[node]
         if found is None:
-            raise Unavailable("rpc.unreachable", "it does not answer")
+            raise Unavailable("rpc.unreachable", "no response")
         return found
 
 

@@ -205,7 +205,7 @@ async def test_device_is_suspect_when_an_older_copy_of_its_directory_was_put_bac
     shutil.rmtree(path)
     shutil.copytree(tmp_path / "copy", path)
     (slot,) = await machine.start(path)
-    assert (slot.id, slot.suspect) == (device, "it came back as an older copy")
+    assert (slot.id, slot.suspect) == (device, "it came back with an older copy of its data")
     assert (await machine.start(path))[0].suspect, "until the cluster knows"
     DeviceSet([slot], StartTokens(machine.paths, machine.files, SystemRng())).believe(device)
     assert slot.suspect == ""

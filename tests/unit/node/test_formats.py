@@ -90,7 +90,7 @@ def golden(unpacked: tuple[Path, int], tmp_path: Path, monkeypatch: pytest.Monke
 
 
 def unknown_command(_encoded: bytes) -> None:
-    raise VersionRefused("meta.unknown_kind", "a command this daemon does not know")
+    raise VersionRefused("meta.unknown_kind", "this daemon does not support this type of command")
 
 
 def with_ends(monkeypatch: pytest.MonkeyPatch, **changes: Any) -> None:
@@ -139,7 +139,7 @@ def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golde
     [
         ("dwd.runtime.journal.segments.FORMAT_VERSION", 0, "the log: segment 1 has format 1"),
         ("dwd.meta.store.database.SCHEMA_VERSION", 0, "group 0: the database has schema 1"),
-        ("dwd.meta.codec._commands.parse", unknown_command, "group 1: a command this daemon does not know"),
+        ("dwd.meta.codec._commands.parse", unknown_command, "group 1: this daemon does not support this type of command"),
         ("dwd.blocks.devices.marker.FORMAT", 0, "d0 has format 1"),
         ("dwd.blocks.devices.volumes.fragment.FORMAT", 0, "fragment of version 1"),
     ],

@@ -190,7 +190,7 @@ async def test_bucket_that_lacks_devices_is_tried_once_and_holds_up_no_other(nod
     async def short(data: bytes, **how: Any) -> Any:
         wide = how["owner"].bucket == "wide"
         if wide and full:
-            raise Busy("test.full", "no device has room")
+            raise Busy("test.full", "free space (all devices are full)")
         return replace(await write(data, **how), missing=(2,) if wide else ())
 
     with patch.object(node.shelf, "write", short), pytest.raises(Busy):

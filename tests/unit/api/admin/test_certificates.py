@@ -49,4 +49,4 @@ def test_the_end_of_the_authority_that_signs_is_told() -> None:
         pb.Authority(name="aa", state="signing", ends_unix_ms=ends, alarm="urgent"),
         pb.Authority(name="bb", state="old", ends_unix_ms=ends, alarm="urgent"),
     ]
-    assert certificate_alarms([], found, NOW_MS) == ["authority aa, which signs all certificates, ends in 6 days"]
+    assert certificate_alarms([], found, NOW_MS) == ["CA aa, which signs all certificates, ends in 6 days"]

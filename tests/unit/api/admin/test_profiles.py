@@ -66,7 +66,7 @@ async def test_profiles_are_listed_with_what_is_missing_for_them() -> None:
     by_name = {view.name: view for view in listed.profiles}
     assert by_name["replica-3"].missing == ""
     assert by_name["standard"].scheme == "rs-6-3"
-    assert by_name["standard"].missing == "needs 9 devices, the cluster has 3"
+    assert by_name["standard"].missing == "needs 9 devices, but the cluster has 3"
     assert (listed.cluster, listed.tier, listed.default_profile) == ("3 devices on 3 nodes", "smb", "auto")
 
 
@@ -75,7 +75,7 @@ async def test_a_bucket_is_explained_by_its_own_policy_also_when_named_like_a_pr
     asked = service(Cluster(own))
     told = await asked.ExplainProfile(pb.ExplainProfileRequest(what="standard", is_bucket=True), None)
     assert (told.bucket, told.profile, told.meanwhile) == ("standard", "rs-4-2", "replica-3")
-    assert (told.stored_as.missing, told.survives_nodes) == ("needs 6 devices, the cluster has 3", 2)
+    assert (told.stored_as.missing, told.survives_nodes) == ("needs 6 devices, but the cluster has 3", 2)
     assert (await asked.ExplainProfile(pb.ExplainProfileRequest(what="standard"), None)).stored_as.scheme == "rs-6-3"
     with pytest.raises(NotFound):
         await asked.ExplainProfile(pb.ExplainProfileRequest(what="nothing"), None)

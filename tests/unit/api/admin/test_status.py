@@ -40,14 +40,14 @@ def reply(**changes: Any) -> pb.ClusterStatusReply:
         (
             {"clock": -86400.04},
             "degraded",
-            ["node n2: its clock is 86400.0 s behind that of the others; it leads no group"],
+            ["node n2: its clock is 86400.0 s behind the other nodes; it cannot lead a group"],
             True,
         ),
         ({"clock": 0.3}, "healthy", [], True),
         (
             {"sync": 0.25},
             "healthy",
-            ["node n3: its log disk is slow (p99 250 ms); it gives away what it leads"],
+            ["node n3: its log disk is slow (p99 250 ms); it transfers leadership to other nodes"],
             True,
         ),
         ({"device": "failed"}, "degraded", ["device d1 is failed: smoke"], True),
@@ -72,8 +72,8 @@ def test_cluster_is_only_degraded_without_its_audit_trail() -> None:
     cluster_health.assess_health(made)
     assert made.health == "degraded"
     assert made.reasons[:2] == [
-        "group 1000000 (audit) has no leader: access that must be audited first is refused",
-        "node n1 cannot reach the audit trail; its spool holds 2 acts",
+        "group 1000000 (audit) has no leader: requests that must be audited first are rejected",
+        "node n1 cannot reach the audit log; its spool contains 2 acts",
     ]
     assert made.reasons[-1] == "node n1 has lost 1 act for the audit trail since it started"
 

@@ -126,7 +126,7 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
             [],
         ),
         (of_node, {"node": {"standing": "drained"}}, ["up, drained", "undrain n2", "node remove n2"], []),
-        (of_node, {"device": {"state": "retired"}}, ["a device: its only ones are retired", "[[device]]"], []),
+        (of_node, {"device": {"state": "retired"}}, ["a device: all its devices are retired", "[[device]]"], []),
         (of_node, {"device": {"state": "full", "reason": "1 MiB free"}}, ["space on its disk", "1 MiB free"], []),
         (of_node, {"member": "quarantined", "group": {"quarantined": "rot"}}, ["quarantined (rot)"], []),
         (
@@ -146,7 +146,7 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
             [],
         ),
         (of_device, {"all_full": True}, ["delete objects", "add devices or nodes"], ["device drain"]),
-        (of_device, {"device": {"state": "unreachable"}}, ["its node n2, which does not answer", "why n2"], []),
+        (of_device, {"device": {"state": "unreachable"}}, ["its node n2, which is not responding", "why n2"], []),
         (of_device, {"device": {"state": "hung"}}, ["does not answer", "kernel's log of n2"], []),
         (of_group, {}, ["led by n1"], ["waits for"]),
         (of_group, {"no_quorum": True}, ["without a leader", "n3 does not answer", RECOVER], []),
@@ -193,8 +193,8 @@ def test_node_is_told_with_settings_that_are_not_in_effect_and_with_autopilot() 
     behind = [settings_pb2.SettingOnNode(node="n2", behind=["heal.pace"], why="its copy is old")]
     found = with_pending(seen(**DEAD), behind, control_with(autopilot__enabled="on"), (), NOW_MS)
     text = told(of_node(found))
-    assert "setting heal.pace waits for n2 to put it into effect: its copy is old" in text
-    assert "autopilot waits for its turn to remove n2: its grace ends at 1970-01-02" in text
+    assert "setting heal.pace waits for n2 to apply it: its copy is old" in text
+    assert "autopilot waits for its turn to remove n2: its grace period ends at 1970-01-02" in text
     assert node.explain(found, found.nodes[0]).reasons == ()
     assert "autopilot" not in told(of_node(with_pending(seen(**DEAD), (), control_with(), (), NOW_MS)))
 

@@ -44,7 +44,7 @@ def _strictly(data: bytes) -> Any:
     def members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found = dict(pairs)
         if len(found) != len(pairs):
-            raise ValueError("a name is given twice")
+            raise ValueError("duplicate key")
         return found
 
     def number(text: str) -> float:

@@ -40,7 +40,7 @@ class Node:
 
     async def ensure(self) -> None:
         if self.stale:
-            raise Unavailable("meta.control_stale", "this node's copy of control is too old to go by")
+            raise Unavailable("meta.control_stale", "this node's control group replica is too old to go by")
 
     def groups(self) -> tuple[GroupId, ...]:
         return (SHARD,)

@@ -256,7 +256,7 @@ async def test_everything_of_the_bucket_is_stored_anew_and_nothing_else(tmp_path
         job = await job_for(bench, profile="rs-2-1")
         assert job.plan.steps == ("set the policy", "tell the shards", "store anew")
         assert any("rs-4-2 becomes rs-2-1" in line for line in job.plan.lines)
-        assert job.plan.warnings == ("less is survived than now",)
+        assert job.plan.warnings == ("the new profile tolerates fewer failures",)
         await job.to_the_end()
         assert bench.profiles() == {("rs-2-1", ""), ("replica-2", "")}
         assert bench.profiles("other") == {("rs-4-2", "")}

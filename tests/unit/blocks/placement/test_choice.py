@@ -107,15 +107,15 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     text = "; ".join(found.reasons)
     assert "tier high-stakes (of the cluster) and criticality critical: 4 losses" in text
     assert "3 devices on 3 nodes: 3 failure domains" in text
-    assert "4 losses are survived from 5 on" in text
-    assert choose(Policy(profile="standard"), even_domains(nodes=9)).reasons == ("standard is a name of rs-6-3",)
+    assert "4 surviving losses requires at least 5" in text
+    assert choose(Policy(profile="standard"), even_domains(nodes=9)).reasons == ("standard is an alias for rs-6-3",)
 
 
 @pytest.mark.parametrize(
     ("profile", "shape", "missing"),
     [
         ("none", {"devices": 1}, ""),
-        ("raid6-2", {"devices": 3}, "needs 4 devices, the cluster has 3"),
+        ("raid6-2", {"devices": 3}, "needs 4 devices, but the cluster has 3"),
         ("raid6-2", {"devices": 4}, ""),
         ("raidz3-2", {"devices": 4}, "needs 5 devices"),
         ("replica-5", {"devices": 4}, "needs 5 devices"),

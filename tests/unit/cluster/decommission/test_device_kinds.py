@@ -257,7 +257,7 @@ def test_a_scrub_waits_for_a_device_whose_node_takes_no_orders_or_does_not_answe
         assert "does not answer" in cluster.job(job).blocker
         world.away.clear()
         assert (await cluster.over(job, seconds=60)).state is JobState.DONE
-        assert world.begun == [(device_on(4), f"job-{job}", False)], "no other device, as fast as clients allow"
+        assert world.begun == [(device_on(4), f"job-{job}", False)], "no other device, throttled by client load"
 
     on_cluster(body)
 

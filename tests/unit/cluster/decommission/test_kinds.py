@@ -149,7 +149,7 @@ def test_blockers_name_the_node_that_is_down_and_that_there_is_no_room() -> None
         for members in list(world.members.values())[1:]:
             members.discard(NodeId(5))
         world.room = 0
-        await until_blocked(cluster, job, "no device has room")
+        await until_blocked(cluster, job, "free space (all devices are full)")
         cluster.judge(NodeId(5), Liveness.DOWN)
         row = await until_blocked(cluster, job, "node n5 is down")
         assert (row.done, row.total) == (0, world.bytes[NodeId(5)])
@@ -163,7 +163,7 @@ def test_a_blocker_names_the_groups_that_the_node_is_still_a_member_of() -> None
     async def body(cluster: JobCluster, world: World) -> None:
         world.stuck = True
         job = await start(cluster, "node.drain", node="n5")
-        await until_blocked(cluster, job, "n5 is still a member of group 1, group 2")
+        await until_blocked(cluster, job, "n5 to leave group 1, group 2")
         for members in world.members.values():
             members.clear()
         await until_blocked(cluster, job, "without a leader: control, group 1, group 2")

@@ -153,7 +153,7 @@ async def test_repairs_are_told_twice_however_long_they_take(bench: Bench) -> No
         told += await bench.run(1)
     bench.untold[Need.MOVE, GroupId(5)] += 3
     bench.queued = 1
-    assert told + await bench.run(60) == ["n1 began to rebuild what dead devices held"]
+    assert told + await bench.run(60) == ["n1 began to rebuild data from failed devices"]
     bench.queued = 0
     assert await bench.run(60) == ["n1 repaired 5,000 and moved 3 blocks in about 1 min 40 s"]
     assert (bench.sent[0].kind, bench.sent[0].about) == ("repair.ended", ("node/n1", "group/4", "group/5"))

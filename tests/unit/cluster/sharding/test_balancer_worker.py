@@ -113,7 +113,7 @@ async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered)
     job, _ = await book.start(RUN_KIND, {}, agreed="", force=False, asked_by="op", deadline=soon())
     await steered.windows(3, reads=70)
     (row,) = await steered.store.decisions(SHARD, 9)
-    assert (row.held, row.considered[-1]) == ("other job", f"it would set the backup of job j{job} back")
+    assert (row.held, row.considered[-1]) == ("other job", f"a split would delay backup job j{job}")
     await book.ask(job, JobWish.PAUSE, deadline=soon())
     await steered.windows(1, reads=70)
     assert [one.kind for one in steered.meta.view.live_jobs()] == [RUN_KIND, "shard.split"]

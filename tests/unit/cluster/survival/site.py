@@ -135,7 +135,7 @@ class Site:
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
         await asyncio.sleep(HAND_OVER_SECONDS)
         if self.leader[group] != node:
-            raise NotLeader("raft.not_leader", "this node does not lead the group")
+            raise NotLeader("raft.not_leader", "this node is not the group leader")
         if self.refusing or self.admission(to) is not Admission.OPEN:
             raise DeadlineExceeded("raft.transfer_late", "nobody took leadership over in time")
         self.leader[group] = to

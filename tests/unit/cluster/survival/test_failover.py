@@ -52,7 +52,7 @@ async def test_a_zone_hands_over_closes_and_returns_with_both_in_the_history() -
     assert doors(at) == {1: CLOSED, 4: CLOSED}
     assert at.cluster.job(job).blocker == "requests in progress on n4"
     at.requests.clear()
-    assert (await at.cluster.over(job)).result.startswith("zone z1 may be switched off; 12 groups handed over, interr")
+    assert (await at.cluster.over(job)).result.startswith("zone z1 can be shut down; 12 groups handed over, interr")
 
     assert "serves again; 4 groups" in (await at.carry_out("failover.zone", zone="z1", return_="yes")).result
     assert not doors(at)
@@ -94,7 +94,7 @@ async def test_a_node_may_not_be_switched_off_while_another_has_failed_meanwhile
     await asyncio.sleep(8)
     at.cluster.judge(NodeId(6), Liveness.DOWN)
     await asyncio.sleep(60)
-    assert at.cluster.job(job).blocker.startswith("do not switch it off yet: if zone z1 were off, blocks of rs-4-2")
+    assert at.cluster.job(job).blocker.startswith("do not shut it down yet: if zone z1 were off, blocks of rs-4-2")
     at.cluster.judge(NodeId(6), Liveness.UP)
     assert (await at.cluster.over(job)).state is JobState.DONE
 

@@ -99,7 +99,7 @@ async def test_samples_and_answers_go_on_when_the_disk_hangs(
     monkeypatch.setattr(local, "DISK_SECONDS", 0)
     node.hung = True
     await node.serve(10)
-    assert (await total(node), node.local.trouble, len(node.held)) == ([10], "the disk does not answer", 1)
+    assert (await total(node), node.local.trouble, len(node.held)) == ([10], "the disk is not responding", 1)
 
 
 async def test_file_is_begun_anew_when_it_is_damaged(node: HistoryNode) -> None:

@@ -98,7 +98,7 @@ async def test_idempotent_script_is_handed_out_again_at_once_when_it_was_interru
     assert (await harness.say("ann", CLAIM, job)).script == "switch-dns"
     await harness.say("ann", "ReportRunbookScript", job)
     run = await harness.ended(job)
-    assert (run.state, list(run.steps[0].earlier)) == ("done", ["its script was interrupted"])
+    assert (run.state, list(run.steps[0].earlier)) == ("done", ["the script was interrupted"])
 
 
 async def test_other_script_is_in_doubt_at_once_when_it_was_interrupted(harness: Harness) -> None:

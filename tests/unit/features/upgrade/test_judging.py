@@ -98,7 +98,7 @@ def test_a_platform_decides_the_order_and_the_canary() -> None:
     sequence = sorted(seen.nodes, key=natural, reverse=True)
     assert waves(seen, Goal.ZONE, sequence=sequence) == "n6 n5 n4 n3 n2 n1"
     assert choose_canary(seen, "1.1.0", wanted="", sequence=sequence) == "n6"
-    with pytest.raises(InvalidArgument, match="the platform begins with n6"):
+    with pytest.raises(InvalidArgument, match="the platform upgrades n6 first"):
         choose_canary(seen, "1.1.0", wanted="n1", sequence=sequence)
 
 
@@ -114,11 +114,11 @@ def served(node: str, *, requests: int = 1_000, errors: int = 0, ms: float = 10,
 @pytest.mark.parametrize(
     ("own", "peer", "fault"),
     [
-        (served("n1", errors=20), served("n2"), "it failed 2.0% of its requests, and its peers 0.0%"),
+        (served("n1", errors=20), served("n2"), "its error rate is 2.0%, compared with 0.0% on its peers"),
         (served("n1", errors=9), served("n2"), ""),
         (served("n1", requests=10, errors=4), served("n2"), ""),
         (served("n1", errors=200), served("n2", errors=100), ""),
-        (served("n1", ms=40), served("n2"), "it is slow: the slowest tenth of Get took over 40 ms"),
+        (served("n1", ms=40), served("n2"), "it is slow: the p90 latency of Get is 40 ms"),
         (served("n1", ms=20), served("n2", ms=1), ""),
         (served("n1", ms=2_000), served("n2", ms=1_000), ""),
         (served("n1", ms=900, requests=19), served("n2"), ""),

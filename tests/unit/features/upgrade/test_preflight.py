@@ -131,7 +131,7 @@ async def test_only_jobs_that_must_not_be_interrupted_block() -> None:
         (replace(ROOMY, free=GIB // 2, total=2 * GIB), "waivable"),
         (replace(ROOMY, free=GIB // 2, total=2 * GIB, holds_log=False), "passed"),
         (replace(ROOMY, free=0), "blocks"),
-        (replace(ROOMY, error="it does not answer"), "blocks"),
+        (replace(ROOMY, error="no response"), "blocks"),
     ],
 )
 def test_a_disk_needs_room(disk: Disk, wanted: str) -> None:
@@ -229,7 +229,7 @@ async def test_every_check_is_answered_whatever_source_fails(tmp_path: Path, mon
             "backups": "waivable",
             "configuration": "blocks",
         }
-        assert found["quorum"].text == "it could not be checked: nobody tells of groups"
+        assert found["quorum"].text == "the check could not run: nobody tells of groups"
         assert found["configuration"].text.endswith(": sql.port: it is not known any more")
 
         assert "1.1.1 is not installed" in (await findings(World()))["installed"].text

@@ -356,7 +356,7 @@ async def test_clients_are_not_moved_until_their_writes_have_arrived(
     eu.world.wires.meddle = hold
     await (us if source == "us" else eu).site.put("k", b"new")
     await eu.start(regions="us")
-    await eu.waits_for(f"{source} has yet to deliver 1 change")
+    await eu.waits_for(f"{source} still has to replicate 1 change")
     assert await us.weight.percent() == (100 if source == "us" else 0)
     eu.world.wires.meddle = lambda _from, _to, request: request
     assert (await eu.ended()).state is JobState.DONE

@@ -79,7 +79,7 @@ async def test_every_node_arrives_one_at_a_time_and_the_leader_of_control_last()
     assert [name for name, _ in site.switches] == ["n2", "n3", "n4", "n1"]
     assert announced == [True] * 4
     assert (row.done, row.total, site.upgrade.by, site.upgrade.source) == (4, 4, "ann", OLD)
-    assert "n2 showed no fault in 20.0 s, judged by 500 requests" in row.result
+    assert "n2 showed no problems in 20.0 s, based on 500 requests" in row.result
     assert all(list(one.took_ms) == ["leaving", "switching", "catching up", "healing"] for one in site.passages())
     switched = "upgrade.node_switched"
     assert site.events() == ["upgrade.canary", switched, "upgrade.rolling", *[switched] * 3, "upgrade.upgraded"]
@@ -123,7 +123,7 @@ async def test_canary_goes_back_when_it_crashes_after_nine_minutes_even_as_the_o
     job = await site.start(soak="600")
     await asyncio.sleep(545)
     site.crash("n3")
-    failed(await site.cluster.over(job), "upgrade.rolled_back", "n3 failed: its daemon ended after 9 min")
+    failed(await site.cluster.over(job), "upgrade.rolled_back", "n3 failed: its daemon exited after 9 min")
     await site.until(lambda: site.releases() == {FIRST}, 30)
     is_at(site, FIRST, Phase.ROLLED_BACK)
 

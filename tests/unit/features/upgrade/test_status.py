@@ -38,7 +38,7 @@ def at(phase: Phase, **changes: Any) -> Upgrade:
             at(Phase.UPGRADED, order=UpgradeSpec(target="1.1.0", auto_finalize_seconds=3600)),
             None,
             Waits.ITSELF,
-            "will be finalised at 1970-01-01 01:00:00Z",
+            "will be finalized at 1970-01-01 01:00:00Z",
             "upgrade rollback",
         ),
         (at(Phase.FINALIZING), None, Waits.OPERATOR, "no job works on it", "upgrade finalize"),

@@ -24,8 +24,8 @@ async def test_evidence_names_the_nodes_that_did_not_tell() -> None:
     scans = ClusterScans(LocalScan("n1"), others=lambda: {2: "n2", 3: "n3"}, channels=channels, clock=ManualClock())
     files = {name: json.loads(content) for name, content in (await scans.evidence()).items()}
     assert [one["value"] for one in files["sbom.cdx.json"]["metadata"]["properties"]] == [
-        "n2 did not tell what it runs: it does not answer",
-        "n3 did not tell what it runs: its release cannot tell",
+        "n2 did not report its components: it does not answer",
+        "n3 did not report its components: its release does not support this",
     ]
     assert {"aiohttp", "openssl", "python"} <= {one["name"] for one in files["sbom.cdx.json"]["components"]}
     assert [one["verdict"] for one in files["scans.json"]["nodes"]] == ["unknown"] * 3

@@ -63,7 +63,7 @@ def test_old_database_is_in_doubt_and_still_tells_what_it_knows(days: float, dou
 
 def test_native_library_is_in_doubt_unless_nvd_was_asked_about_it() -> None:
     libraries = (Component(name=name, version="1", cpe=f"{name}:{name}") for name in ("sqlite", "zlib"))
-    assert consulted(CONTENT, *libraries).doubts == ("the database was built without NVD, so it knows nothing of zlib",)
+    assert consulted(CONTENT, *libraries).doubts == ("the database was built without NVD, so no entries found for zlib",)
 
 
 @pytest.mark.parametrize(("name", "key"), [("missing", PUBLIC_KEY), (".", PUBLIC_KEY), (GOLDEN, "")])

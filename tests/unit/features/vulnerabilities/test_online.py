@@ -112,8 +112,8 @@ async def test_scan_is_unknown_when_nvd_misbehaves(
         ("echo 'a.ProxyError: http://ann:hidden@proxy' >&2; exit 1", "ProxyError"),
         ("exit 0", "it ended with 0"),
         (f"echo '{UNHARMED}'; kill -9 $$", "it ended with -9"),
-        ("""echo '{"dependencies": []}'""", "it says nothing of kit"),
-        ("""echo '{"dependencies": [{"name": "kit", "skip_reason": "x"}]}'""", "it says nothing of kit"),
+        ("""echo '{"dependencies": []}'""", "the report does not cover kit"),
+        ("""echo '{"dependencies": [{"name": "kit", "skip_reason": "x"}]}'""", "the report does not cover kit"),
         ("echo '{}'", "its report cannot be read (dependencies: Field required)"),
     ],
 )

@@ -43,7 +43,7 @@ def test_former_name_works_when_it_was_replaced_in_the_first_series(
     monkeypatch.setattr("dwd.node.config.former_names.OFFLINE", SimpleNamespace(renamings=oldest))
     settings, former = load_with_former_names(path, {"DWD_SQL_IDLE_MINUTES": "7"})
     assert (settings.postgres.enabled, settings.postgres.idle_minutes) == (True, 7)
-    assert former[0].fault.message == "has been called postgres since dwd 1.0"
+    assert former[0].fault.message == "was renamed to postgres in dwd 1.0"
 
 
 def test_settings_are_refused_when_they_have_both_names(path: Path) -> None:

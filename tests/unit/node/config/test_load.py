@@ -91,7 +91,7 @@ def test_seeds_are_a_list_in_the_file_and_separated_by_commas_in_the_environment
         ("[grpc]\nlisten = 'x'\n", "grpc: no such section (grpc belongs in [listen])"),
         ("colour = 3\n", "colour: no such section"),
         ("raft = 3\n", "raft: must be a section, [raft]"),
-        ("[device]\npath = '/a'\n", "device: must be written [[device]], once for each"),
+        ("[device]\npath = '/a'\n", "device: must be written as [[device]], once per entry"),
         ("[[device]]\nweight = 1\n", "device[0].path: field required"),
         ("[listen]\ns3 = 'nope'\n", "listen.s3: must be host:port, not 'nope'"),
         (
@@ -121,8 +121,8 @@ def test_fault_says_where_and_what_when_a_value_is_wrong(write, text, fault) -> 
         ("[listen]\ngrpc = '0.0.0.0:7400'\n", "listen.advertise: is needed"),
         ("[listen]\ngrpc = '[::]:7400'\n", "listen.advertise: is needed"),
         ("[listen]\nadvertise = '0.0.0.0:7400'\n", "listen.advertise: 0.0.0.0:7400 is a wildcard"),
-        ("[cluster]\nseeds = ['n1:7400', 'n2:0']\n", "cluster.seeds[1]: n2:0 is no address that can be called"),
-        ("[listen]\nadvertise = 'n1.example:0'\n", "listen.advertise: must name a port"),
+        ("[cluster]\nseeds = ['n1:7400', 'n2:0']\n", "cluster.seeds[1]: n2:0 is not an address that nodes can connect to"),
+        ("[listen]\nadvertise = 'n1.example:0'\n", "listen.advertise: must include a port"),
         ("[listen]\ns3 = '127.0.0.1:7400'\n", "listen.s3: 127.0.0.1:7400 is taken by listen.grpc"),
         ("[listen]\nadmin = '0.0.0.0:7480'\n", "listen.admin: 0.0.0.0:7480 is taken by listen.s3"),
         (
@@ -134,14 +134,14 @@ def test_fault_says_where_and_what_when_a_value_is_wrong(write, text, fault) -> 
         ("[node]\nidentity_dir = '/var/lib/dwd/data/id'\n", "node.identity_dir: /var/lib/dwd/data/id lies in data_dir"),
         (
             "[[device]]\npath = '/a'\n[[device]]\npath = '/a'\n",
-            "device[1].path: /a and device[0] at /a are not distinct",
+            "device[1].path: /a overlaps with device[0] at /a",
         ),
         ("[[device]]\npath = '/a'\n[[device]]\npath = '/a/b'\n", "device[1].path: /a/b and device[0] at /a are not"),
         ("[[device]]\npath = 'a'\n", "device[0].path: a must be an absolute path"),
         ("[[device]]\npath = '/a'\nweight = 0\n", "device[0].weight: at least one device"),
         (
             "[[device]]\npath = '/var/lib/dwd/data'\n",
-            "device[0].path: /var/lib/dwd/data must be a directory of its own",
+            "device[0].path: /var/lib/dwd/data must be a dedicated directory",
         ),
         ("[tls]\ns3_key = '/k'\n", "tls.s3_certificate: is missing beside s3_key"),
         ("[tls]\nadmin_certificate = '/c'\n", "tls.admin_key: is missing beside admin_certificate"),

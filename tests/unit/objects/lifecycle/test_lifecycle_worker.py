@@ -103,7 +103,7 @@ class CutOffClient:
 
     async def ensure(self) -> None:
         if self._left <= 0:
-            raise Unavailable("meta.control_stale", "this node's copy of control is too old to go by")
+            raise Unavailable("meta.control_stale", "this node's control group replica is too old to go by")
 
 
 @pytest.fixture

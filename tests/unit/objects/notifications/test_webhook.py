@@ -65,7 +65,7 @@ async def test_answer_in_single_bytes_counts_when_it_ends_in_time(whole: bool, m
             await HttpPoster().post(webhook, b"{}")
         else:
             monkeypatch.setattr("dwd.objects.notifications.webhook.SECONDS", 0.2)
-            with pytest.raises(Unavailable, match="webhook h was not told: it did not answer within"):
+            with pytest.raises(Unavailable, match="delivery to webhook h failed: it did not answer within"):
                 await HttpPoster().post(webhook, b"{}")
         with suppress(TimeoutError):  # on a slow machine the deadline may have come before the connection
             await asyncio.wait_for(ended.wait(), 1)

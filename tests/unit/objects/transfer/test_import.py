@@ -347,7 +347,7 @@ async def test_import_fails_when_a_key_stays_listed_but_cannot_be_found(sides: T
 async def test_import_fails_when_the_target_confirms_what_it_did_not_store(sides: TwoSides) -> None:
     await fill(sides.far, {"k": b"1"})
     sides.near.put = AsyncMock(return_value=md5(b"1"))  # type: ignore[method-assign]
-    with pytest.raises(Conflict, match="'k': the target accepted it, but does not hold it"):
+    with pytest.raises(Conflict, match="'k': the target accepted it but did not store it"):
         await carry_out(ImportKind(sides), ARGUMENTS)
 
 

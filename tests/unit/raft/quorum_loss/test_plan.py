@@ -97,7 +97,7 @@ def test_most_up_to_date_log_is_chosen() -> None:
     assert (found.chosen, found.kept) == (1, 11)
     (found,) = plan(report(1, (3, 10), doubtful=True, **members), report(2, (3, 10), **members)).groups
     assert found.chosen == 2, "of equal logs the one that is sure of itself"
-    (found,) = plan(report(1, (3, 99), unfit="a witness, holds no data", **members), report(2, **members)).groups
+    (found,) = plan(report(1, (3, 99), unfit="witness, stores no data", **members), report(2, **members)).groups
     assert found.chosen == 2
 
 

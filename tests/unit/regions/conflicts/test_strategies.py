@@ -156,7 +156,7 @@ async def test_hook_merges_three_writers_after_it_has_failed(tmp_path: Path) -> 
         await settled(world)
         assert await everywhere(world, "k") == long + b" b c"
         (left,) = (await call(us, "ListConflicts")).conflicts
-        assert (left.key, left.outlook) == ("large", "needs an operator: a side is too large for the hook")
+        assert (left.key, left.outlook) == ("large", "needs an operator: one version is too large for the hook")
         with pytest.raises(InvalidArgument, match="too large"):
             await call(eu, "ResolveConflict", key="large", seen=left.seen, keep="merged")
 

@@ -132,7 +132,7 @@ async def test_no_write_commits_behind_the_proof_when_a_node_has_not_heard(
     await eu.meta.shard(SHARD, SetWriteGate(revision=1, refusal=""), deadline=soon())
     unaware = eu.meta.keyed(DeleteObject(bucket=BUCKET, key="last", bucket_epoch=2**62), deadline=soon())
     for write in (unaware, eu.put("late", b"x"), eu.objects.create_bucket(USER, "new", deadline=soon())):
-        with pytest.raises(Unavailable, match=r"^region eu is draining and takes no writes; write to region us"):
+        with pytest.raises(Unavailable, match=r"^region eu is draining and does not accept writes; write to region us"):
             await write
     await us.put("inward", b"y")
     await two.eventually(lambda: eu.get("inward"))

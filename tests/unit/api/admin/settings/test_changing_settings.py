@@ -119,7 +119,7 @@ async def test_plan_of_a_tier_tells_all_that_follows_and_changes_nothing(desk: D
 
     await desk.set(PERIOD, "14")
     plan = await desk.service.PlanSettings(wishing(TIER, "high-stakes"), None)
-    assert "scrub.period stays 14, because it is set; tier high-stakes calls for 1." in plan.notes
+    assert "scrub.period remains 14 because it is set explicitly; tier high-stakes would use 1." in plan.notes
     assert (await desk.service.PlanSettings(wishing("lifecycle.day_seconds", "9"), None)).dangers
 
 
@@ -182,7 +182,7 @@ async def test_new_bucket_gets_nothing_of_an_earlier_one_of_its_name(desk: Desk)
     await desk.context.meta.delete_bucket("photos", deadline=soon())
     await desk.add_bucket("photos")
     done = await desk.roll_back()
-    assert list(done.notes) == ["test.low of bucket photos is left out: its owner was removed since."]
+    assert list(done.notes) == ["test.low of bucket photos is skipped: its owner has been removed."]
     assert await desk.get(LOW.name, bucket="photos") == ("10", "default")
 
 

@@ -81,7 +81,7 @@ async def test_nothing_goes_to_a_server_that_is_not_trusted_or_not_allowed(serve
 async def test_wrong_password_is_refused(server: MailServer) -> None:
     outcome = await send(server, DOWN, key="another password")
     assert isinstance(outcome, Refused)
-    assert outcome.reason == "it answered 535 to the user and password"
+    assert outcome.reason == "the server rejected the user and password with 535"
 
 
 async def test_4xx_passes_and_5xx_does_not(server: MailServer) -> None:

@@ -77,7 +77,7 @@ async def test_storm_is_one_message_that_counts_its_alerts(vendor: Vendor) -> No
         (Fault.TOO_MANY, Retry(reason="it answered 429", after_seconds=RETRY_AFTER_SECONDS)),
         (Fault.SERVER_ERROR, Retry(reason="it answered 500")),
         (Fault.ENDLESS_ERROR, Retry(reason="it answered 500")),
-        (Fault.GARBAGE, Retry(reason="its answer cannot be read")),
+        (Fault.GARBAGE, Retry(reason="the server's response is malformed")),
     ],
 )
 async def test_passing_fault_asks_for_another_attempt(vendor: Vendor, fault: Fault, outcome: Retry) -> None:
@@ -91,7 +91,7 @@ async def test_reset_and_silence_ask_for_another_attempt(vendor: Vendor) -> None
     reset = await send(vendor, DOWN)
     assert isinstance(reset, Retry)
     assert reset.reason.startswith("the connection")
-    assert await send(vendor, DOWN, seconds=0.02) == Retry(reason="it did not answer within 0.02 s")
+    assert await send(vendor, DOWN, seconds=0.02) == Retry(reason="no response within 0.02 s")
 
 
 @pytest.mark.parametrize("page", [Fault.LOGIN_PAGE, Fault.CHALLENGE_PAGE])

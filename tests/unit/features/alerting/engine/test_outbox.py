@@ -43,7 +43,7 @@ async def test_waits_double_until_a_dead_letter_alerts_the_other_channel(cluster
     shares = [(b - a - pager.seconds) / min(2**n, 300) for n, (a, b) in enumerate(pairwise(pager.attempts))]
     assert len(pager.attempts) == outbox.ATTEMPTS_MAX
     assert 0.5 <= min(shares) < 0.7 < max(shares) <= 1.1
-    assert chat.messages[-1].title == "Alerts do not reach the channel pager"
+    assert chat.messages[-1].title == "Alert delivery to channel pager is failing"
     pager.outcome = Delivered
     await cluster.change(lambda draft: outbox.retry(draft, (), "pager", by="ann"))
     await sleep(5)
@@ -100,7 +100,7 @@ async def test_dead_letters_go_when_they_are_dropped_or_their_channel_is(cluster
     cluster.receivers["pager"].outcome, cluster.receivers["chat"].outcome = refusing, failing
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    with pytest.raises(Conflict, match="d1 is still being tried"):
+    with pytest.raises(Conflict, match="d1 is still being retried"):
         await cluster.change(lambda draft: outbox.drop(draft, ["d1"], "", by="ann"))
     assert [one.name for one in await cluster.change(lambda draft: outbox.drop(draft, (), "", by="ann"))] == ["d2"]
     del cluster.receivers["chat"]
@@ -116,7 +116,7 @@ async def test_outbox_stays_bounded_and_says_so_when_a_channel_stays_broken(clus
             cluster.hold(NODE, node=node)
             await sleep(SETTLED)
     assert [one.title for one in (await cluster.stored()).deliveries.values()] == ["Node 2 is down", "Node 3 is down"]
-    assert "The outbox of pager is full, and forgot: Node 1 is down" in [event.text for event in cluster.events()]
+    assert "The outbox of pager is full; dropped: Node 1 is down" in [event.text for event in cluster.events()]
 
 
 @story

@@ -74,7 +74,7 @@ async def test_nothing_is_sent_twice_or_early_when_a_condition_flaps(cluster: Al
 @story
 async def test_a_rule_is_listed_as_not_judged_by_a_node_that_has_not_evaluated_it(cluster: AlertCluster) -> None:
     await sleep(SETTLED)
-    for node, expected in zip(cluster.nodes, ("", "the leader of control has reported no result yet"), strict=False):
+    for node, expected in zip(cluster.nodes, ("", "the control group leader has not reported a result yet"), strict=False):
         context = SimpleNamespace(
             host=SimpleNamespace(leader_node=lambda _: None), components={alert_service: node.service}
         )

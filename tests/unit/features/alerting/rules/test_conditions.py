@@ -74,7 +74,7 @@ async def test_composite_is_unknown_when_its_second_part_is(watched: Watched) ->
     watched.kill("n2")
     watched.history.drop("dwd.cluster.member.maintenance")
     found = await watched.judge("NodeDown")
-    assert (found.verdict(N2), found.unjudged) == (UNKNOWN, "the leader of control has not reported all yet")
+    assert (found.verdict(N2), found.unjudged) == (UNKNOWN, "the control group leader has not reported all metrics yet")
 
 
 async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watched) -> None:
@@ -82,7 +82,7 @@ async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watch
     assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is HOLDS
     watched.kill("n2")
     found = await watched.judge("DeviceFailed")
-    assert (found.verdict(DEVICE), found.unjudged) == (UNKNOWN, "no answer came from n2")
+    assert (found.verdict(DEVICE), found.unjudged) == (UNKNOWN, "no response from n2")
     assert found.verdict((("device", "gone"), ("node", "n3"))) is CLEAR
 
 
@@ -125,7 +125,7 @@ async def test_blocks_are_not_clear_while_some_shard_is_not_counted(watched: Wat
     assert (await watched.judge("BlocksDegraded")).verdict(()) is UNKNOWN
     watched.history.set("dwd.blocks.short", 1_200, state="degraded")
     (instance,) = (await watched.judge("BlocksDegraded")).instances
-    assert instance.explanation == "Blocks that are not fully redundant: 1,200."
+    assert instance.explanation == "Degraded blocks: 1,200."
 
 
 async def test_absence_holds_when_a_node_is_up_and_gives_no_numbers(watched: Watched) -> None:
@@ -162,7 +162,7 @@ async def test_forecast_names_the_day_when_a_device_is_full(watched: Watched) ->
     fill(watched, hours=48, left_gib=500, gib_a_day=100)
     (instance,) = (await watched.judge("DeviceFullSoon")).instances
     assert instance.value == pytest.approx(5 * DAY)
-    assert instance.explanation == "500 GiB are left, and 100 GiB go each day. It is full on 2023-11-19, in 5 days."
+    assert instance.explanation == "500 GiB left, decreasing by 100 GiB per day. Expected to be full on 2023-11-19, in 5 days."
 
 
 @pytest.mark.parametrize(("hours", "gib_a_day", "verdict"), [(23, 999, UNKNOWN), (48, 30, CLEAR), (48, -9, CLEAR)])
@@ -204,7 +204,7 @@ async def test_anomaly_says_what_was_expected_what_was_seen_and_how_unusual_it_i
     watched.history.add("dwd.gateway.requests", 0)
     (instance,) = (await watched.judge("TrafficUnusual")).instances
     assert instance.explanation == (
-        "Expected at this time: 50/s. Seen: 0/s. That is 10.0 times the usual deviation of 672 samples; the limit is 6."
+        "Expected at this time: 50/s. Observed: 0/s. The difference is 10.0 times the typical deviation of 672 samples; the limit is 6."
     )
     watched.kill("n3")
     assert (await watched.judge("TrafficUnusual")).verdict(()) is UNKNOWN

@@ -206,7 +206,7 @@ async def test_overflow_is_counted_in_its_place_and_the_count_survives_a_restart
         await recorder.record(act(99))
     *kept, gap, last = world.acts()
     assert (kept, last) == (acts(3), act(99))
-    assert (gap.action, gap.detail) == (LOST_ACTION, "7 acts were lost: the spool of the node was full")
+    assert (gap.action, gap.detail) == (LOST_ACTION, "7 acts were lost: the node's spool was full")
 
 
 @pytest.mark.parametrize(("at", "told"), [(-1, "2 acts"), (6, "")])
@@ -225,7 +225,7 @@ async def test_damaged_spool_file_is_told_and_holds_nothing_up(world: World, at:
     async with world.daemon() as recorder:
         await recorder.record(act(2))
     if told:
-        assert [one.detail for one in world.acts()] == [f"{told} were lost: a file of the node's spool was damaged", ""]
+        assert [one.detail for one in world.acts()] == [f"{told} were lost: a spool file on the node was corrupt", ""]
     else:
         assert world.acts() == acts(3), "the acts have a checksum of their own"
     assert world.spooled() == []

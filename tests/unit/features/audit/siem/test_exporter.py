@@ -96,7 +96,7 @@ async def test_nothing_is_lost_when_a_sink_is_down_for_a_day(alerts: Bench, rig:
             rig.note(BATCH_RECORDS // 2)
             rig.clock.advance(6 * 3_600)
             cursor = await rig.turn()
-        assert (cursor.next, cursor.failure) == (4, "it answered 403: the token is wrong")
+        assert (cursor.next, cursor.failure) == (4, "it answered 403: the token is invalid")
         await alerts.fires("SiemBehind")
         splunk.revoked = False
         rig.change_leader()

@@ -25,8 +25,8 @@ async def test_backups_since_the_write_are_named_with_their_retention(tmp_path: 
             run = Run(backup=number, digest=b"", policy="nightly", cut=stamp_of(number * 1_000))
             await runs(dr, "vault").put(numbered(number), run)
         empty, vault = await backups_holding(dr, Scope(bucket="bkt", prefix="old/"), stamp_of(1_500))
-    assert empty.endswith("No policy sets an end to that.")
+    assert empty.endswith("No backup policy limits how long it is kept.")
     assert "until a prune removes its backups from 2 to 3 (as of 1970-01-01" in vault
     assert vault.endswith(
-        "). Policy narrow keeps its backups for ever. Policy nightly keeps 7 daily backups, every change of 2 days."
+        "). Policy narrow keeps its backups indefinitely. Policy nightly keeps 7 daily backups, every change of 2 days."
     )

@@ -50,9 +50,9 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
 
 async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybody_looked(clinic: Clinic) -> None:
     await clinic.enable()
-    clinic.repairs.found_wrong(CONTROL_GROUP, "rows of table jobs are not what was written")
+    clinic.repairs.found_wrong(CONTROL_GROUP, "table jobs has corrupt rows")
     assert not clinic.watch.drift()
-    clinic.repairs.found_wrong(CONTROL_GROUP, "rows of table settings are not what was written")
+    clinic.repairs.found_wrong(CONTROL_GROUP, "table settings has corrupt rows")
     await clinic.watch.work()
     assert REPAIRED in clinic.watch.drift()
     assert clinic.meta.view.has_records("compliance.drift")

@@ -216,7 +216,7 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     assert rights["user/alice"] == (
         "charts: s3:PutObject by its policy",
         "held by dr.ann",
-        "charts/: reader for treatment by a grant",
+        "charts/: reader for treatment via grant",
         "key K1",
     )
     assert rights["everyone"] == ("charts: s3:GetObject by its policy",)

@@ -203,7 +203,7 @@ async def test_scan_says_that_an_upgrade_is_under_way_when_an_earlier_daemon_has
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def unknown(*_: object, **__: object) -> None:
-        raise VersionRefused("meta.unknown_kind", "a question this daemon does not know")
+        raise VersionRefused("meta.unknown_kind", "this daemon does not support this type of question")
 
     monkeypatch.setattr(bench.node.meta, "read_group", unknown)
 

@@ -48,7 +48,7 @@ def test_a_report_counts_the_faults_that_do_not_fit():
     report = release_check.report(Fitness(series=THIS_SERIES, faults=("é" * 500,) * 30))
     assert len(report) <= release_check.REPORT_BYTES_MAX
     *shown, rest = release_check.answer(pod(1, report.decode()), "examine-1", IMAGE).faults
-    assert rest == f"it has {30 - len(shown)} more faults"
+    assert rest == f"and {30 - len(shown)} more problems"
 
 
 def test_the_command_reports_a_key_that_this_release_does_not_know(tmp_path):

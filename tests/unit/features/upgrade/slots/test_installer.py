@@ -127,7 +127,7 @@ def test_slot_borrows_libraries_and_keeps_their_lender_from_being_removed(publis
     lender = publisher.install(publisher.pack())["path"]
     borrower = Path(publisher.install(publisher.pack(publisher.dwd("2.0.0")), "--libraries", lender)["path"])
     assert not list(borrower.rglob("library.py"))
-    with pytest.raises(DwError, match=r"2\.0\.0 borrows the libraries of 1\.1\.0"):
+    with pytest.raises(DwError, match=r"2\.0\.0 uses the libraries of 1\.1\.0"):
         ReleaseDirectory(publisher.slots).remove(NEW)
 
 

@@ -139,7 +139,7 @@ async def test_node_goes_back_when_the_new_release_crashes_three_times(machine: 
         await serves(supervisor, OLD)
         supervisor.switch(NEW)
         await serves(supervisor, OLD, crashes=3)
-        assert supervisor.look().went_back == "1.1.0 ended 3 times, last with exit code 1"
+        assert supervisor.look().went_back == "1.1.0 crashed 3 times, most recently with exit code 1"
         machine.behave(NEW, "well")
         supervisor.switch(NEW)
         await serves(supervisor, NEW)
