@@ -125,7 +125,7 @@ def get(
     key: KeyArgument,
     file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")] = "-",
     side: Annotated[
-        Side, typer.Option(help="Which side to download; `loser` is the conflicting version.")
+        Side, typer.Option(help="Download the current version (the default) or the conflicting one.")
     ] = Side.LOSER,
     id_: IdOption = "",
 ) -> None:
