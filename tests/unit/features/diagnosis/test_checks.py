@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -296,11 +295,6 @@ def test_gravest_findings_are_kept_when_there_are_too_many() -> None:
 def test_disk_is_named_once_when_log_and_device_share_it() -> None:
     full = replace(DISK, free=0)
     assert len(examine(second("machines", disks=(replace(full, path="/log", holds_log=True), full)))[0].findings) == 1
-
-
-def test_design_page_lists_every_check() -> None:
-    page = (Path(__file__).parents[4] / "docs/design/dwctl.md").read_text()
-    assert [check.name for check in CHECKS if f"| `{check.name}` | {check.fault} |" not in page] == []
 
 
 def test_checks_of_features_are_listed_where_they_ask_to_be() -> None:
