@@ -60,29 +60,29 @@ class BucketAccessServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ExplainAccess(self, request, context):
-        """Whether a user may do something, and what settles it. Errors: NotFound (bucket, user), InvalidArgument (an action or
-        condition key that there is not).
+        """Explains whether a user is allowed to perform an action, and why. Errors: NotFound (bucket or user),
+        InvalidArgument (unknown action or condition key).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowAccess(self, request, context):
-        """What a bucket says on access. Errors: NotFound.
+        """Returns the access settings of a bucket. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetNewBuckets(self, request, context):
-        """What buckets are like whose maker does not say.
+        """Returns the default access settings for new buckets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetNewBuckets(self, request, context):
-        """Buckets that are there stay as they are.
+        """Sets the default access settings for new buckets. Existing buckets do not change.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

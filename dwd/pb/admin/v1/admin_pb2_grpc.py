@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AdminStub:
-    """Any node answers; what another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to another node when necessary.
     """
 
     def __init__(self, channel):
@@ -153,7 +153,7 @@ class AdminStub:
 
 
 class AdminServicer:
-    """Any node answers; what another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to another node when necessary.
     """
 
     def ClusterStatus(self, request, context):
@@ -163,7 +163,7 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def NodeStatus(self, request, context):
-        """What this node alone knows; nodes ask each other.
+        """Returns the local status of this node. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -176,7 +176,7 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Join(self, request, context):
-        """The only method open to the certificate inside a join token.
+        """Adds a node to the cluster. This is the only method that the certificate in a join token can call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -195,7 +195,8 @@ class AdminServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListSettings(self, request, context):
-        """What a running node works with: its settings file, its environment, the defaults. Errors: NotFound (no such node).
+        """Lists the settings of a running node, from its settings file, its environment and the defaults. Errors: NotFound
+        (no such node).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -424,7 +425,7 @@ def add_AdminServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Admin:
-    """Any node answers; what another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to another node when necessary.
     """
 
     @staticmethod

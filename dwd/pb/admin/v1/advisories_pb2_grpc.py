@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AdvisoriesStub:
-    """Any node answers, and asks the others.
+    """Any node can serve these calls. It queries the other nodes.
     """
 
     def __init__(self, channel):
@@ -48,7 +48,7 @@ class AdvisoriesStub:
 
 
 class AdvisoriesServicer:
-    """Any node answers, and asks the others.
+    """Any node can serve these calls. It queries the other nodes.
     """
 
     def GetInventory(self, request, context):
@@ -59,7 +59,7 @@ class AdvisoriesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListScans(self, request, context):
-        """Tells what each node found when it last scanned itself.
+        """Lists the results of the latest vulnerability scan of each node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -87,7 +87,7 @@ def add_AdvisoriesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Advisories:
-    """Any node answers, and asks the others.
+    """Any node can serve these calls. It queries the other nodes.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AlertChannelsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -63,11 +63,11 @@ class AlertChannelsStub:
 
 
 class AlertChannelsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def AddAlertChannel(self, request, context):
-        """Errors: InvalidArgument, AlreadyExists.
+        """Adds or replaces an alert channel. Errors: InvalidArgument, AlreadyExists.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -80,22 +80,22 @@ class AlertChannelsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetAlertChannel(self, request, context):
-        """Errors: NotFound.
+        """Returns an alert channel. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveAlertChannel(self, request, context):
-        """Errors: NotFound.
+        """Removes an alert channel. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TestAlertChannels(self, request, context):
-        """Sends a test alert from the node that is asked, and resolves it. It goes past the outbox, and is tried once.
-        A channel that fails is a result, not an error. Errors: InvalidArgument, NotFound.
+        """Sends a test alert from the responding node, then resolves it. The test bypasses the outbox and is attempted once.
+        A channel failure is reported in the results, not as an error. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -138,7 +138,7 @@ def add_AlertChannelsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AlertChannels:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

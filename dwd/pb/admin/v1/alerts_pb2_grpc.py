@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class AlertsStub:
-    """Any node answers. A matcher is written "label=value", "label!=value", "label=~pattern" or "label!~pattern".
-    Each alert has the labels "rule" and "severity" beside its own.
+    """Any node can serve these calls. A matcher has the form "label=value", "label!=value", "label=~pattern" or
+    "label!~pattern". Every alert has the labels "rule" and "severity" in addition to its own labels.
     """
 
     def __init__(self, channel):
@@ -119,89 +119,89 @@ class AlertsStub:
 
 
 class AlertsServicer:
-    """Any node answers. A matcher is written "label=value", "label!=value", "label=~pattern" or "label!~pattern".
-    Each alert has the labels "rule" and "severity" beside its own.
+    """Any node can serve these calls. A matcher has the form "label=value", "label!=value", "label=~pattern" or
+    "label!~pattern". Every alert has the labels "rule" and "severity" in addition to its own labels.
     """
 
     def ListAlerts(self, request, context):
-        """Lists the alerts that are not resolved, the worst first. Errors: InvalidArgument.
+        """Lists the unresolved alerts, most severe first. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetAlert(self, request, context):
-        """Returns one alert, resolved or not, with its rule and its deliveries. Errors: NotFound, InvalidArgument.
+        """Returns an open or resolved alert, with its rule and its deliveries. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AcknowledgeAlerts(self, request, context):
-        """Says that somebody works on alerts, which stops escalation and reminders. Errors: NotFound, Conflict.
+        """Acknowledges alerts, which stops escalation and reminders. Errors: NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ResolveAlerts(self, request, context):
-        """Ends alerts by hand. One whose condition still holds fires anew. Errors: NotFound, Conflict.
+        """Resolves alerts manually. An alert fires again if its condition is still true. Errors: NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListAlertHistory(self, request, context):
-        """Lists resolved alerts, with the mean times to acknowledge and to resolve them. Errors: InvalidArgument.
+        """Lists resolved alerts, with the mean time to acknowledge and the mean time to resolve. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListSilences(self, request, context):
-        """Lists the silences that have not ended, and those of nodes in maintenance.
+        """Lists the silences that have not expired, including silences for nodes in maintenance.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AddSilence(self, request, context):
-        """Keeps alerts from being sent for a time. Errors: InvalidArgument, Busy.
+        """Adds a silence, which suppresses notifications for matching alerts for a period. Errors: InvalidArgument, Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def EndSilence(self, request, context):
-        """Ends a silence now. Errors: NotFound.
+        """Expires a silence immediately. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListAlertRules(self, request, context):
-        """Lists the rules as they are in force. Errors: NotFound.
+        """Lists the alert rules with their current settings. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TuneAlertRule(self, request, context):
-        """Switches a rule off or on, or changes its figures. Errors: NotFound, InvalidArgument.
+        """Enables or disables an alert rule, or changes its parameters. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListEscalations(self, request, context):
-        """Lists the escalation policies in the order in which they are tried.
+        """Lists the escalation policies in evaluation order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetEscalation(self, request, context):
-        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (a channel), Busy.
+        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -215,21 +215,21 @@ class AlertsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListDeliveries(self, request, context):
-        """Lists the outbox: the deliveries that wait, and the dead letters.
+        """Lists the pending deliveries and the dead letters in the outbox.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetryDeliveries(self, request, context):
-        """Tries deliveries again at once, dead letters too. Errors: NotFound, InvalidArgument.
+        """Retries deliveries immediately, including dead letters. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DropDeliveries(self, request, context):
-        """Forgets dead letters. Errors: NotFound, InvalidArgument, Conflict (a delivery is not dead).
+        """Deletes dead letters. Errors: NotFound, InvalidArgument, Conflict (a delivery is not a dead letter).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -327,8 +327,8 @@ def add_AlertsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Alerts:
-    """Any node answers. A matcher is written "label=value", "label!=value", "label=~pattern" or "label!~pattern".
-    Each alert has the labels "rule" and "severity" beside its own.
+    """Any node can serve these calls. A matcher has the form "label=value", "label!=value", "label=~pattern" or
+    "label!~pattern". Every alert has the labels "rule" and "severity" in addition to its own labels.
     """
 
     @staticmethod

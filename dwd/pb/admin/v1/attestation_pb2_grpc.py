@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AttestationStub:
-    """Any node answers. Nothing here is an attestation; it is input for one.
+    """Any node can serve these calls. The results are input for an attestation, not an attestation themselves.
     """
 
     def __init__(self, channel):
@@ -53,25 +53,25 @@ class AttestationStub:
 
 
 class AttestationServicer:
-    """Any node answers. Nothing here is an attestation; it is input for one.
+    """Any node can serve these calls. The results are input for an attestation, not an attestation themselves.
     """
 
     def ListControls(self, request, context):
-        """Lists the controls of the frameworks, and how each stands now. Errors: InvalidArgument.
+        """Lists the controls of the compliance frameworks, with their current status. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetComplianceReport(self, request, context):
-        """Tells how the controls of a framework fared over a period. Errors: InvalidArgument.
+        """Returns a report on the controls of a framework over a period. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExportEvidence(self, request, context):
-        """Streams the evidence of a period as a signed zip file. Errors: InvalidArgument, Busy, Unavailable.
+        """Streams the evidence for a period as a signed zip file. Errors: InvalidArgument, Busy, Unavailable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -104,7 +104,7 @@ def add_AttestationServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Attestation:
-    """Any node answers. Nothing here is an attestation; it is input for one.
+    """Any node can serve these calls. The results are input for an attestation, not an attestation themselves.
     """
 
     @staticmethod

@@ -100,14 +100,14 @@ class AuditServicer:
     """Missing associated documentation comment in .proto file."""
 
     def QueryAudit(self, request, context):
-        """A page of the audit trail, from recent and sealed records alike.
+        """Returns a page of the audit log, from both recent and archived records.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def FollowAudit(self, request, context):
-        """Records as they are written. Each page says where to go on.
+        """Streams records as they are written. Each page contains the cursor to resume from.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -120,63 +120,63 @@ class AuditServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ProveRecord(self, request, context):
-        """The proof that one record is under a signed root.
+        """Returns the proof that a record is covered by a signed root.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetAuditStatus(self, request, context):
-        """How far the audit trail is signed, sealed and anchored.
+        """Returns how much of the audit log is signed, archived and anchored.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SealAudit(self, request, context):
-        """Seals the next segment now.
+        """Archives the next segment immediately.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def HoldAudit(self, request, context):
-        """Places a legal hold on all sealed segments, or releases it.
+        """Places or releases a legal hold on all archived segments.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RotateAuditKey(self, request, context):
-        """Replaces the key that signs the audit trail, its exports and reports.
+        """Rotates the key that signs the audit log, its exports and reports.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestartAudit(self, request, context):
-        """Begins a new audit trail after all replicas were lost. It is refused while a node may still have one.
+        """Starts a new audit log after all replicas were lost. The call is refused while any node may still have a replica.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AddAnchor(self, request, context):
-        """Adds an anchor, once it has taken the newest root.
+        """Adds an anchor. The anchor must first accept the newest root.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveAnchor(self, request, context):
-        """Forgets an anchor. What it holds stays there.
+        """Removes an anchor. The roots that it already stores are not deleted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadAnchors(self, request, context):
-        """The roots that each anchor holds, as it tells them now.
+        """Reads and streams the roots that each anchor currently stores.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

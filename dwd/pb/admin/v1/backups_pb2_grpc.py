@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class BackupsStub:
-    """Any node answers. A backup itself is the job backup.run.
+    """Any node can serve these calls. Backups run as the job backup.run.
     """
 
     def __init__(self, channel):
@@ -53,26 +53,26 @@ class BackupsStub:
 
 
 class BackupsServicer:
-    """Any node answers. A backup itself is the job backup.run.
+    """Any node can serve these calls. Backups run as the job backup.run.
     """
 
     def SetBackupPolicy(self, request, context):
-        """Makes a policy, or changes the settings that are given.
-        Errors: InvalidArgument, NotFound (repository, bucket), Conflict (the repository is read-only).
+        """Creates a backup policy, or updates the specified settings. Errors: InvalidArgument, NotFound (repository or
+        bucket), Conflict (the repository is read-only).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListBackupPolicies(self, request, context):
-        """Answers also while a target is out of reach. Errors: NotFound.
+        """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveBackupPolicy(self, request, context):
-        """Leaves the policy's backups. Errors: NotFound, Conflict (it runs).
+        """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -105,7 +105,7 @@ def add_BackupsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Backups:
-    """Any node answers. A backup itself is the job backup.run.
+    """Any node can serve these calls. Backups run as the job backup.run.
     """
 
     @staticmethod

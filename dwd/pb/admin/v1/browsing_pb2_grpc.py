@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class BrowsingStub:
-    """Any node answers. Applications do all of this with S3. Every call fails with NotFound without the bucket.
+    """Any node can serve these calls. Applications use the S3 API for these operations. Calls fail with NotFound if the
+    bucket does not exist.
     """
 
     def __init__(self, channel):
@@ -58,32 +59,34 @@ class BrowsingStub:
 
 
 class BrowsingServicer:
-    """Any node answers. Applications do all of this with S3. Every call fails with NotFound without the bucket.
+    """Any node can serve these calls. Applications use the S3 API for these operations. Calls fail with NotFound if the
+    bucket does not exist.
     """
 
     def ListObjectVersions(self, request, context):
-        """Lists a page of versions by key, the newest of each key first. Errors: InvalidArgument.
+        """Lists a page of object versions, sorted by key and newest first within each key. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreObjectVersion(self, request, context):
-        """Stores a copy of a version as the latest one. Errors: NotFound, InvalidArgument, Conflict (it has changed).
+        """Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object
+        has changed).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShareObject(self, request, context):
-        """Makes a presigned address, and records that as an event. Errors: NotFound, InvalidArgument, Conflict (no key).
+        """Creates a presigned URL and records an event. Errors: NotFound, InvalidArgument, Conflict (no access key).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UnshareObject(self, request, context):
-        """Ends one link in this region. It needs no bucket. Errors: InvalidArgument, Busy, Conflict (an earlier release).
+        """Revokes a link in this region. No bucket is required. Errors: InvalidArgument, Busy, Conflict (older release).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +124,8 @@ def add_BrowsingServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Browsing:
-    """Any node answers. Applications do all of this with S3. Every call fails with NotFound without the bucket.
+    """Any node can serve these calls. Applications use the S3 API for these operations. Calls fail with NotFound if the
+    bucket does not exist.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class BucketRegionsStub:
-    """Any node of any region that stores objects answers. A change reaches the other regions as other settings do.
+    """Any node in a data region can serve these calls. Changes replicate to the other regions like other settings.
     """
 
     def __init__(self, channel):
@@ -48,18 +48,18 @@ class BucketRegionsStub:
 
 
 class BucketRegionsServicer:
-    """Any node of any region that stores objects answers. A change reaches the other regions as other settings do.
+    """Any node in a data region can serve these calls. Changes replicate to the other regions like other settings.
     """
 
     def GetBucketRegions(self, request, context):
-        """Errors: NotFound (no such bucket, no federation).
+        """Returns the multi-region settings of a bucket. Errors: NotFound (no such bucket, or no federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetBucketRegions(self, request, context):
-        """Changes what is given, and keeps the rest. Errors: InvalidArgument, NotFound.
+        """Updates the specified multi-region settings of a bucket and keeps the others. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -87,7 +87,7 @@ def add_BucketRegionsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BucketRegions:
-    """Any node of any region that stores objects answers. A change reaches the other regions as other settings do.
+    """Any node in a data region can serve these calls. Changes replicate to the other regions like other settings.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class BulkStub:
-    """Any node answers. Every call fails with NotFound where the bucket does not exist.
+    """Any node can serve these calls. Every call fails with NotFound if the bucket does not exist.
     """
 
     def __init__(self, channel):
@@ -73,46 +73,46 @@ class BulkStub:
 
 
 class BulkServicer:
-    """Any node answers. Every call fails with NotFound where the bucket does not exist.
+    """Any node can serve these calls. Every call fails with NotFound if the bucket does not exist.
     """
 
     def PutObjects(self, request, context):
-        """Stores small objects side by side. An object that is refused does not stop the others.
+        """Stores small objects concurrently. A rejected object does not stop the others.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetObjects(self, request, context):
-        """Reads small objects side by side, each only while it is what a listing showed.
+        """Reads small objects concurrently. Each object is returned only if it has not changed since it was listed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadObject(self, request, context):
-        """Errors: Conflict (it has another etag by now).
+        """Streams a byte range of an object. Errors: Conflict (the ETag has changed).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetPartSizes(self, request, context):
-        """Tells how an object was cut into parts, without which its etag cannot be computed. Errors: Conflict.
+        """Returns the part sizes of an object, which are required to compute its ETag. Errors: Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def OpenUpload(self, request, context):
-        """Goes on with an upload of this key that this call began before, or begins one.
+        """Starts a multipart upload, or resumes one that this method started earlier for the same key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PutPart(self, request_iterator, context):
-        """The first message has no bytes, and the others have nothing else.
+        """Uploads one part. The first message contains only the header fields, and the others contain only data.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -171,7 +171,7 @@ def add_BulkServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Bulk:
-    """Any node answers. Every call fails with NotFound where the bucket does not exist.
+    """Any node can serve these calls. Every call fails with NotFound if the bucket does not exist.
     """
 
     @staticmethod

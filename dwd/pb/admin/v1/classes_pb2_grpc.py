@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class DataClassesStub:
-    """The classes are public, internal, confidential, phi and pci. Disposal is the job "class.dispose".
+    """The data classes are public, internal, confidential, phi and pci. Disposal runs as the job "class.dispose".
     """
 
     def __init__(self, channel):
@@ -93,7 +93,7 @@ class DataClassesStub:
 
 
 class DataClassesServicer:
-    """The classes are public, internal, confidential, phi and pci. Disposal is the job "class.dispose".
+    """The data classes are public, internal, confidential, phi and pci. Disposal runs as the job "class.dispose".
     """
 
     def ListClasses(self, request, context):
@@ -103,21 +103,23 @@ class DataClassesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Classify(self, request, context):
-        """Only an admin may lower. Errors: NotFound, InvalidArgument, SafetyRefused (it lowers, or the class is on hold).
+        """Assigns a data class. Only an admin can lower a class. Errors: NotFound, InvalidArgument, SafetyRefused (the change
+        lowers the class, or the class is under legal hold).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetClassRetention(self, request, context):
-        """Errors: NotFound (nothing has the class), SafetyRefused (it shortens).
+        """Sets the retention period of a data class. Errors: NotFound (no data has the class), SafetyRefused (the change
+        shortens the retention).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PlaceLegalHold(self, request, context):
-        """Errors: NotFound (nothing has the class).
+        """Places a legal hold on a data class. Errors: NotFound (no data has the class).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -130,7 +132,7 @@ class DataClassesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def PlanClassChange(self, request, context):
-        """Says which buckets a change would give object lock, which cannot be taken back. It changes nothing.
+        """Returns the buckets on which a change would enable object lock, which is irreversible. Changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -143,7 +145,7 @@ class DataClassesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DecideClassProposal(self, request, context):
-        """Accepting classifies, with the errors of Classify.
+        """Accepts or dismisses a proposal. Accepting assigns the class, and can fail with the errors of Classify.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -162,7 +164,7 @@ class DataClassesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetCrypto(self, request, context):
-        """The libraries are those of the node that answers.
+        """Returns the cryptography status. The libraries listed are those of the responding node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -235,7 +237,7 @@ def add_DataClassesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class DataClasses:
-    """The classes are public, internal, confidential, phi and pci. Disposal is the job "class.dispose".
+    """The data classes are public, internal, confidential, phi and pci. Disposal runs as the job "class.dispose".
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ComplianceStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -113,53 +113,57 @@ class ComplianceStub:
 
 
 class ComplianceServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def PlanFramework(self, request, context):
-        """Says what enabling would refuse, and what is missing. Errors: InvalidArgument, NotFound.
+        """Shows what a framework would refuse if it were enabled, and which requirements are not met. Errors:
+        InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def EnableFramework(self, request, context):
-        """Enables it, and runs its self-tests. Errors: InvalidArgument, NotFound, Conflict (an upgrade is under way).
+        """Enables a framework and runs its self-tests. Errors: InvalidArgument, NotFound, Conflict (an upgrade is in
+        progress).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DisableFramework(self, request, context):
-        """Errors: InvalidArgument, NotFound (it is not enabled there).
+        """Disables a framework. Errors: InvalidArgument, NotFound (the framework is not enabled in that scope).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetComplianceStatus(self, request, context):
-        """Errors: InvalidArgument.
+        """Returns the status of the compliance checks. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RunSelfTests(self, request, context):
-        """Attempts the forbidden things at the doors of the node that answers. Errors: InvalidArgument, NotFound.
+        """Runs the self-tests, which attempt forbidden operations against the APIs of the responding node. Errors:
+        InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SignIn(self, request, context):
-        """Begins a new session of the caller, after automatic logoff.
+        """Starts a new session for the caller after an automatic logoff.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AssignKey(self, request, context):
-        """Errors: InvalidArgument, NotFound, Conflict (it is another person's).
+        """Assigns an access key or a token to a person. Errors: InvalidArgument, NotFound, Conflict (it is assigned to
+        another person).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -172,7 +176,7 @@ class ComplianceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def AddGrant(self, request, context):
-        """Errors: InvalidArgument, NotFound, Busy.
+        """Grants a person access to a bucket. Errors: InvalidArgument, NotFound, Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -185,14 +189,15 @@ class ComplianceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RevokeGrant(self, request, context):
-        """Errors: NotFound.
+        """Revokes an access grant. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def OpenBreakGlass(self, request, context):
-        """Gives emergency access, and raises an alert. Errors: PermissionDenied (no reason, too long), NotFound.
+        """Grants emergency access and raises an alert. Errors: PermissionDenied (no reason, or the duration is too long),
+        NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -205,14 +210,15 @@ class ComplianceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CloseBreakGlass(self, request, context):
-        """Errors: NotFound.
+        """Ends emergency access. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReviewBreakGlass(self, request, context):
-        """Errors: NotFound, PermissionDenied (it is the caller's own), Conflict (it has a review).
+        """Records the review of an emergency access. Errors: NotFound, PermissionDenied (the access is the caller's own),
+        Conflict (already reviewed).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -305,7 +311,7 @@ def add_ComplianceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Compliance:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

@@ -27,7 +27,7 @@ if _version_not_supported:
 
 
 class ConflictsStub:
-    """Any node of any region that holds the bucket answers. Outside of a federation all methods answer NotFound.
+    """Any node in a region that stores the bucket can serve these calls. Outside a federation, all methods return NotFound.
     """
 
     def __init__(self, channel):
@@ -79,61 +79,65 @@ class ConflictsStub:
 
 
 class ConflictsServicer:
-    """Any node of any region that holds the bucket answers. Outside of a federation all methods answer NotFound.
+    """Any node in a region that stores the bucket can serve these calls. Outside a federation, all methods return NotFound.
     """
 
     def CountConflicts(self, request, context):
-        """Tells which buckets have open conflicts.
+        """Lists the buckets that have open conflicts, with their counts.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListConflicts(self, request, context):
-        """Lists a page of a bucket's open conflicts by key, the latest loser first. Errors: NotFound, InvalidArgument.
+        """Lists a page of a bucket's open conflicts, sorted by key and newest conflicting version first. Errors: NotFound,
+        InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowConflict(self, request, context):
-        """Shows one conflict; with previews for roles that may read objects. Errors: NotFound, InvalidArgument.
+        """Returns one conflict. Includes previews if the caller's role can read objects. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetConflictSide(self, request, context):
-        """Sends the head of one side, then its bytes. Errors: NotFound, InvalidArgument (a customer's key), Conflict.
+        """Streams the metadata of one version in a conflict, then its data. Errors: NotFound, InvalidArgument (encrypted with
+        a customer-provided key), Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ResolveConflict(self, request, context):
-        """Closes one conflict in all regions. Errors: NotFound, InvalidArgument, Busy (the winner has not arrived),
-        Conflict (the object was changed, or the new key exists), Unavailable (region closed), PermissionDenied (quota).
+        """Resolves one conflict in all regions. Errors: NotFound, InvalidArgument, Busy (the winning version has not
+        arrived), Conflict (the object has changed, or the new key exists), Unavailable (the region is closed),
+        PermissionDenied (quota exceeded).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListConflictDecisions(self, request, context):
-        """Lists the latest 500 decisions that were made in this region, the newest first. Errors: NotFound.
+        """Lists the latest 500 conflict resolutions in this region, newest first. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetConflictStrategy(self, request, context):
-        """Tells what becomes of a bucket's conflicts. Errors: NotFound.
+        """Returns the conflict resolution strategy of a bucket. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetConflictStrategy(self, request, context):
-        """Changes that in all regions, for open conflicts too. Errors: NotFound (bucket or hook), InvalidArgument.
+        """Sets the conflict resolution strategy of a bucket in all regions. It also applies to open conflicts. Errors:
+        NotFound (bucket or webhook), InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -191,7 +195,7 @@ def add_ConflictsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Conflicts:
-    """Any node of any region that holds the bucket answers. Outside of a federation all methods answer NotFound.
+    """Any node in a region that stores the bucket can serve these calls. Outside a federation, all methods return NotFound.
     """
 
     @staticmethod

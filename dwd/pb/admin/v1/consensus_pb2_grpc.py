@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ConsensusStub:
-    """Any node answers; what a leader or another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to the leader or another node when necessary.
     """
 
     def __init__(self, channel):
@@ -93,7 +93,7 @@ class ConsensusStub:
 
 
 class ConsensusServicer:
-    """Any node answers; what a leader or another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to the leader or another node when necessary.
     """
 
     def RaftStatus(self, request, context):
@@ -103,15 +103,15 @@ class ConsensusServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ChangeMembers(self, request, context):
-        """Says who is to be a member from now on; the leader of the group then takes the steps, see RaftGroup.doing.
-        Errors: SafetyRefused, Conflict (changed meanwhile), NotFound, AlreadyExists.
+        """Sets the desired members of a group. The leader then applies the change; see RaftGroup.doing for progress. Errors:
+        SafetyRefused, Conflict (concurrent change), NotFound, AlreadyExists.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TransferLeadership(self, request, context):
-        """Returns once the new leader leads.
+        """Transfers the leadership of a group. Returns when the new leader has taken over.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -124,21 +124,23 @@ class ConsensusServicer:
         raise NotImplementedError('Method not implemented!')
 
     def PlanRecovery(self, request, context):
-        """These work while control has no quorum: every node is asked itself.
+        """Plans a recovery from quorum loss. The recovery methods contact each node directly, so they work while the control
+        group has no quorum.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ApplyRecovery(self, request, context):
-        """May be repeated until it finished. Errors: SafetyRefused (a quorum is alive), Conflict (the plan is stale).
+        """Applies a recovery plan. The call can be repeated until the recovery has finished. Errors: SafetyRefused (a quorum
+        still exists), Conflict (the plan is stale).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellEpoch(self, request, context):
-        """Which recovery the node that is asked belongs to: what a client asks first once there was one.
+        """Returns the recovery epoch of the responding node. After a recovery, clients call this method first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -151,7 +153,7 @@ class ConsensusServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Inspect(self, request, context):
-        """Between nodes.
+        """Returns this node's state for recovery planning. Only nodes call this method, PrepareRecovery and CommitRecovery.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -236,7 +238,7 @@ def add_ConsensusServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Consensus:
-    """Any node answers; what a leader or another node must do is forwarded.
+    """Any node can serve these calls. It forwards a request to the leader or another node when necessary.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ConsoleStub:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     def __init__(self, channel):
@@ -43,11 +43,12 @@ class ConsoleStub:
 
 
 class ConsoleServicer:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     def CreateLink(self, request, context):
-        """Makes a link that signs the caller in, once, on the node that answers. Errors: Conflict (switched off), Busy.
+        """Creates a single-use link that signs the caller in on the responding node. Errors: Conflict (the console is
+        disabled), Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -70,7 +71,7 @@ def add_ConsoleServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Console:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     @staticmethod

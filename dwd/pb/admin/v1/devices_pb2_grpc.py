@@ -55,21 +55,23 @@ class DevicesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListDevices(self, request, context):
-        """Of every node that answers, or of the one that is asked. Operators and nodes.
+        """Lists the devices of all nodes, or with `local` only those of the responding node. Operators and nodes can call it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetScrubPeriod(self, request, context):
-        """Begin a pass over devices of the node that is asked, once an order; the answer is all its devices. Nodes.
+        """Sets the scrub period of the cluster.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def OrderScrub(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Starts or cancels a scrub of devices on the responding node, and returns all its devices. Each `order` starts only
+        one scrub. Only nodes call this method.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class DiagnosisStub:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     def __init__(self, channel):
@@ -78,60 +78,60 @@ class DiagnosisStub:
 
 
 class DiagnosisServicer:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     def RunChecks(self, request, context):
-        """Gathers facts from all nodes at once, and looks for the likely faults of a set-up. Errors: InvalidArgument.
+        """Collects information from all nodes concurrently and checks for common setup problems. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetOverview(self, request, context):
-        """Everything that `dwctl top` shows, in one answer. It wakes no group.
+        """Returns everything that `dwctl top` shows. Does not wake hibernating groups.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTraffic(self, request, context):
-        """Of the node that answers. Nodes ask each other.
+        """Returns the S3 traffic counters of the responding node. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetPiece(self, request, context):
-        """One file of a support bundle. Errors: NotFound (node, piece), Unavailable, DeadlineExceeded.
+        """Returns one file of a support bundle. Errors: NotFound (node or file), Unavailable, DeadlineExceeded.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def MeasurePart(self, request, context):
-        """Measures one part on one node, for a few seconds. Errors: InvalidArgument, NotFound, Busy, Unavailable.
+        """Benchmarks one component on one node for a few seconds. Errors: InvalidArgument, NotFound, Busy, Unavailable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowLinks(self, request, context):
-        """Has every node test its routes to the others, with messages of many packets.
+        """Tests the network routes from every node to the other nodes, using multi-packet messages.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetLinks(self, request, context):
-        """Of the node that answers. Nodes ask each other.
+        """Returns the network links of the responding node. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Ping(self, request, context):
-        """Answers at once, and drops what it is sent. Nodes ask each other.
+        """Responds immediately and discards the payload. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -189,7 +189,7 @@ def add_DiagnosisServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Diagnosis:
-    """Any node answers, also while the cluster has no quorum.
+    """Any node can serve these calls, even if the cluster has no quorum.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class DrillsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -68,18 +68,18 @@ class DrillsStub:
 
 
 class DrillsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ListDrills(self, request, context):
-        """Lists the scenarios with their schedules and newest results.
+        """Lists the drill scenarios with their schedules and latest results.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetDrillReport(self, request, context):
-        """Returns a report as a signed file. Errors: NotFound, InvalidArgument.
+        """Returns a drill report as a signed file. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -93,21 +93,22 @@ class DrillsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetCanaries(self, request, context):
-        """Switches canary objects on or off. Errors: InvalidArgument, Conflict (a user owns their bucket).
+        """Enables or disables canary objects. Errors: InvalidArgument, Conflict (a user owns the canary bucket).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def StopDrills(self, request, context):
-        """Stops drills, and undoes what they injected. Errors: NotFound.
+        """Stops drills and reverts the faults that they injected. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def LendDrillIdentity(self, request, context):
-        """Gives a running key-loss drill the escrow identity, which it forgets. Errors: NotFound, Conflict, InvalidArgument.
+        """Passes the escrow identity to a running key-loss drill. The drill does not keep it. Errors: NotFound, Conflict,
+        InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -155,7 +156,7 @@ def add_DrillsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Drills:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

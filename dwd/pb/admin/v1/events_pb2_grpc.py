@@ -50,14 +50,15 @@ class EventsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListEvents(self, request, context):
-        """A page of the history. To follow it, ask again with `after`: the last event if there is `more`, else `newest`.
+        """Lists a page of events. To follow the history, call again with `after` set to the last event if `more` is true, or
+        to `newest` otherwise.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetEvent(self, request, context):
-        """One event with its causes and its effects.
+        """Returns one event with its causes and effects.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

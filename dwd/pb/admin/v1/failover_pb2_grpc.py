@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class FailoversStub:
-    """Failovers themselves are jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
+    """Failovers run as jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
     """
 
     def __init__(self, channel):
@@ -58,32 +58,33 @@ class FailoversStub:
 
 
 class FailoversServicer:
-    """Failovers themselves are jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
+    """Failovers run as jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
     """
 
     def ShowRegionHealth(self, request, context):
-        """Tells how the regions see each other, without waiting for any. Errors: NotFound (no federation).
+        """Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no
+        federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListFailovers(self, request, context):
-        """Lists the latest failovers, of regions and inside this one, the newest first.
+        """Lists the most recent failovers between regions and within this region, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetAutoFailover(self, request, context):
-        """Turns automatic failover on or off. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).
+        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UndrainRegion(self, request, context):
-        """Lets a draining region take writes again, and calls off what closed it. Errors: NotFound, Conflict.
+        """Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +122,7 @@ def add_FailoversServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Failovers:
-    """Failovers themselves are jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
+    """Failovers run as jobs: region.failover, region.fence, region.failback, region.drain and region.remove.
     """
 
     @staticmethod

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class GeoStub:
-    """Any node answers, about what its own region sends. Errors of all: NotFound (no federation, region or bucket).
+    """Any node can serve these calls, and reports on what its own region sends. All methods can fail with NotFound (no such
+    federation, region or bucket).
     """
 
     def __init__(self, channel):
@@ -83,67 +84,69 @@ class GeoStub:
 
 
 class GeoServicer:
-    """Any node answers, about what its own region sends. Errors of all: NotFound (no federation, region or bucket).
+    """Any node can serve these calls, and reports on what its own region sends. All methods can fail with NotFound (no such
+    federation, region or bucket).
     """
 
     def GeoStatus(self, request, context):
-        """Tells for each other region what it lacks, and why.
+        """Returns the replication lag and its cause for each other region.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GeoLag(self, request, context):
-        """Lists the backlogs, oldest first. None proves that all that was written before the call has arrived.
+        """Lists the replication backlogs, oldest first. An empty list means that all writes from before the call have been
+        replicated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def KeyLag(self, request, context):
-        """Tells which regions have the versions of one key.
+        """Returns which regions have the versions of one key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListDeadLetters(self, request, context):
-        """Lists changes that a region has refused.
+        """Lists the changes that a region has rejected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetryDeadLetters(self, request, context):
-        """Has refused changes sent again now.
+        """Sends rejected changes again immediately.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def VerifyRegions(self, request, context):
-        """Compares this region with the others for a few seconds. Call again with `next` until that is empty.
+        """Compares this region with the other regions for a few seconds. Repeat the call with `next` until `next` is empty.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SyncRegions(self, request, context):
-        """Compares likewise, and has what is missing on either side sent again.
+        """Compares regions like VerifyRegions, and resends the changes that are missing on either side.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetBandwidth(self, request, context):
-        """Lists the limits on what this region sends.
+        """Lists the bandwidth limits for data that this region sends.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetBandwidth(self, request, context):
-        """Replaces the limits for one destination. Errors: InvalidArgument.
+        """Replaces the bandwidth limits for one destination region. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -206,7 +209,8 @@ def add_GeoServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Geo:
-    """Any node answers, about what its own region sends. Errors of all: NotFound (no federation, region or bucket).
+    """Any node can serve these calls, and reports on what its own region sends. All methods can fail with NotFound (no such
+    federation, region or bucket).
     """
 
     @staticmethod

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class HealingStub:
-    """Any node answers; with `local` for itself only, else for all nodes that answer in time.
+    """Any node can serve these calls. With `local`, it reports only on itself. Otherwise it reports on all nodes that
+    respond in time.
     """
 
     def __init__(self, channel):
@@ -63,7 +64,8 @@ class HealingStub:
 
 
 class HealingServicer:
-    """Any node answers; with `local` for itself only, else for all nodes that answer in time.
+    """Any node can serve these calls. With `local`, it reports only on itself. Otherwise it reports on all nodes that
+    respond in time.
     """
 
     def HealStatus(self, request, context):
@@ -73,7 +75,8 @@ class HealingServicer:
         raise NotImplementedError('Method not implemented!')
 
     def BucketHolding(self, request, context):
-        """How many blocks of a bucket survive what its profile promises now. Errors: NotFound (no such bucket).
+        """Returns how many blocks of a bucket currently have the fault tolerance of its profile. Errors: NotFound (no such
+        bucket).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -86,14 +89,14 @@ class HealingServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RetryRepairs(self, request, context):
-        """Errors: NotFound (no such block is parked).
+        """Retries deferred repairs immediately. Errors: NotFound (the block has no deferred repair).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetHealing(self, request, context):
-        """For the whole cluster. Errors: InvalidArgument.
+        """Changes the healing settings of the whole cluster. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -136,7 +139,8 @@ def add_HealingServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Healing:
-    """Any node answers; with `local` for itself only, else for all nodes that answer in time.
+    """Any node can serve these calls. With `local`, it reports only on itself. Otherwise it reports on all nodes that
+    respond in time.
     """
 
     @staticmethod

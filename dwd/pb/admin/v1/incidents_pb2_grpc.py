@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class IncidentsStub:
-    """Any node answers. Incidents are never removed, and their notes never change.
+    """Any node can serve these calls. Incidents cannot be deleted, and their notes cannot be edited.
     """
 
     def __init__(self, channel):
@@ -63,39 +63,39 @@ class IncidentsStub:
 
 
 class IncidentsServicer:
-    """Any node answers. Incidents are never removed, and their notes never change.
+    """Any node can serve these calls. Incidents cannot be deleted, and their notes cannot be edited.
     """
 
     def OpenIncident(self, request, context):
-        """Opens an incident. Errors: InvalidArgument, NotFound (an alert), AlreadyExists, Conflict.
+        """Opens an incident. Errors: InvalidArgument, NotFound (alert), AlreadyExists, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpdateIncident(self, request, context):
-        """Adds a note to an open incident, or changes it. Errors: NotFound, InvalidArgument, Conflict.
+        """Updates an open incident, or adds a note to it. Errors: NotFound, InvalidArgument, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CloseIncident(self, request, context):
-        """Closes an incident for good. Errors: NotFound, InvalidArgument, Conflict.
+        """Closes an incident permanently. Errors: NotFound, InvalidArgument, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListIncidents(self, request, context):
-        """Lists the open incidents and then, on request, the closed ones, each newest first.
+        """Lists the open incidents, followed by the closed incidents if requested. Each group is sorted newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetIncident(self, request, context):
-        """Tells an incident with its time line. Errors: NotFound.
+        """Returns an incident with its timeline. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -138,7 +138,7 @@ def add_IncidentsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Incidents:
-    """Any node answers. Incidents are never removed, and their notes never change.
+    """Any node can serve these calls. Incidents cannot be deleted, and their notes cannot be edited.
     """
 
     @staticmethod

@@ -99,7 +99,7 @@ class JobsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def WatchJob(self, request, context):
-        """The job now, then whenever it changed; ends once it is over.
+        """Streams the current state of a job and every later change. The stream ends when the job finishes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class KeysStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -63,7 +63,7 @@ class KeysStub:
 
 
 class KeysServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def KeyringStatus(self, request, context):
@@ -85,14 +85,15 @@ class KeysServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetBucketAtRest(self, request, context):
-        """Errors: InvalidArgument, NotFound (bucket, named key), Conflict (changed meanwhile).
+        """Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict
+        (concurrent change).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetDefaults(self, request, context):
-        """What buckets get that are told nothing; an empty request changes nothing.
+        """Sets the default compression and encryption for buckets. An empty request changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -135,7 +136,7 @@ def add_KeysServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Keys:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

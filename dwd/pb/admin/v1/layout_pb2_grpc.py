@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class LayoutsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -63,7 +63,7 @@ class LayoutsStub:
 
 
 class LayoutsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ShowLayout(self, request, context):
@@ -73,15 +73,16 @@ class LayoutsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def PlanLayout(self, request, context):
-        """What the present members would give, or with a what-if what that would give. Changes nothing that is in force: a
-        plan of the present members, or back to an older layout, is staged so that it can be applied by its hash.
+        """Plans a layout for the current members or for a what-if scenario, without changing the active layout. A plan for
+        the current members, or a revert to an older layout, is staged so that it can be applied by its hash.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ApplyLayout(self, request, context):
-        """Errors: SafetyRefused, Conflict (what is staged is not what was shown, or the members changed), NotFound.
+        """Applies the staged layout. Errors: SafetyRefused, Conflict (the staged layout is not the one that was shown, or the
+        members have changed), NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -136,7 +137,7 @@ def add_LayoutsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Layouts:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

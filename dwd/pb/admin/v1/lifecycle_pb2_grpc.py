@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class LifecycleStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -68,46 +68,47 @@ class LifecycleStub:
 
 
 class LifecycleServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ShowLifecycle(self, request, context):
-        """The rules of a bucket, how far they are carried out, and what would go next. Errors: NotFound.
+        """Returns the lifecycle rules of a bucket, their progress, and the upcoming actions. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetLifecycleDay(self, request, context):
-        """How long a day is for the rules of all buckets. Errors: InvalidArgument.
+        """Sets the length of a day for the lifecycle rules of all buckets. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListStorageClasses(self, request, context):
-        """What each storage class means on this cluster.
+        """Lists the storage classes and how this cluster stores each of them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetStorageClass(self, request, context):
-        """Objects stored from now on go by it. Errors: InvalidArgument, NotFound, Unavailable (the depot cannot be used).
+        """Configures a storage class. The change applies to objects that are stored afterward. Errors: InvalidArgument,
+        NotFound, Unavailable (the remote tier cannot be used).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowQuota(self, request, context):
-        """How much a bucket, or all buckets of a user, may hold. Errors: NotFound.
+        """Returns the quota of a bucket, or of all buckets of a user. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetQuota(self, request, context):
-        """Writes go by it at once. Errors: NotFound, InvalidArgument.
+        """Sets a quota. It applies to writes immediately. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -155,7 +156,7 @@ def add_LifecycleServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Lifecycle:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

@@ -55,21 +55,21 @@ class MetricsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListMetrics(self, request, context):
-        """The metrics that can be asked for.
+        """Lists the metrics that can be queried.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def QueryMetrics(self, request, context):
-        """Answers queries from the history of all nodes.
+        """Queries the metric history of all nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellMetrics(self, request, context):
-        """This node's share of an answer. Only nodes ask for it.
+        """Returns this node's partial results for a query. Only nodes call this method.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class MonitorStub:
-    """Any node answers. A target is an address, a network, the id of a key or a token, or an account such as "user/ann".
+    """Any node can serve these calls. A target is an address, a network, the ID of a key or token, or an account such as
+    "user/ann".
     """
 
     def __init__(self, channel):
@@ -83,7 +84,8 @@ class MonitorStub:
 
 
 class MonitorServicer:
-    """Any node answers. A target is an address, a network, the id of a key or a token, or an account such as "user/ann".
+    """Any node can serve these calls. A target is an address, a network, the ID of a key or token, or an account such as
+    "user/ann".
     """
 
     def GetSecurityStatus(self, request, context):
@@ -93,7 +95,7 @@ class MonitorServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListSecurityEvents(self, request, context):
-        """Reads the audit trail. Errors: InvalidArgument, Unavailable.
+        """Lists security events from the audit log. Errors: InvalidArgument, Unavailable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -106,7 +108,7 @@ class MonitorServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Unlock(self, request, context):
-        """Ends the lockouts that the target names, and returns them. Errors: InvalidArgument, NotFound.
+        """Removes and returns the lockouts that match the target. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -119,28 +121,30 @@ class MonitorServicer:
         raise NotImplementedError('Method not implemented!')
 
     def AddAllowance(self, request, context):
-        """Errors: InvalidArgument, Busy (the list is full).
+        """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveAllowance(self, request, context):
-        """Errors: InvalidArgument, NotFound.
+        """Removes an exemption. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReportRequests(self, request, context):
-        """From a node to the leader of control. Errors: Unavailable, Busy; the report was not taken then.
+        """Reports a node's request activity to the control group leader. Errors: Unavailable, Busy. After an error, the
+        report was not accepted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellFailing(self, request, context):
-        """From a node to the leader of control. Errors: Unavailable.
+        """Returns the addresses with the most failed sign-ins. Nodes call this method on the control group leader. Errors:
+        Unavailable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,7 +207,8 @@ def add_MonitorServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Monitor:
-    """Any node answers. A target is an address, a network, the id of a key or a token, or an account such as "user/ann".
+    """Any node can serve these calls. A target is an address, a network, the ID of a key or token, or an account such as
+    "user/ann".
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class OperatorsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -68,11 +68,12 @@ class OperatorsStub:
 
 
 class OperatorsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def AddOperator(self, request, context):
-        """Errors: InvalidArgument, AlreadyExists, Conflict (control is not of the version yet), SafetyRefused.
+        """Adds an operator and issues a certificate. Errors: InvalidArgument, AlreadyExists, Conflict (the version of the
+        control group is too old), SafetyRefused.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -85,14 +86,14 @@ class OperatorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RenewOperator(self, request, context):
-        """Of whoever calls, for the key it calls with. Errors: PermissionDenied.
+        """Renews the caller's certificate for the same key. Errors: PermissionDenied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RevokeOperator(self, request, context):
-        """Errors: NotFound, SafetyRefused (the last admin).
+        """Revokes an operator. Errors: NotFound, SafetyRefused (the operator is the last admin).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -105,7 +106,8 @@ class OperatorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def IssueOperator(self, request, context):
-        """The way back for one whose certificate ran out or was lost: answered to the node itself, so to who may read its key.
+        """Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this
+        method, so the caller needs read access to the node's key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -153,7 +155,7 @@ def add_OperatorsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Operators:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class PlacementStub:
-    """Any node answers, from the object's rows and from what control says of devices. No device is asked.
+    """Any node can serve these calls. Results come from the object's metadata and from the device states in the control
+    group. Devices are not queried.
     """
 
     def __init__(self, channel):
@@ -43,11 +44,12 @@ class PlacementStub:
 
 
 class PlacementServicer:
-    """Any node answers, from the object's rows and from what control says of devices. No device is asked.
+    """Any node can serve these calls. Results come from the object's metadata and from the device states in the control
+    group. Devices are not queried.
     """
 
     def LocateObject(self, request, context):
-        """Lists a page of the blocks of an object, each with its fragments. Errors: NotFound, InvalidArgument.
+        """Lists a page of an object's blocks, each with its fragments. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -70,7 +72,8 @@ def add_PlacementServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Placement:
-    """Any node answers, from the object's rows and from what control says of devices. No device is asked.
+    """Any node can serve these calls. Results come from the object's metadata and from the device states in the control
+    group. Devices are not queried.
     """
 
     @staticmethod

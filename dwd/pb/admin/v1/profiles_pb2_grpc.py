@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ProfilesStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -53,7 +53,7 @@ class ProfilesStub:
 
 
 class ProfilesServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ListProfiles(self, request, context):
@@ -63,14 +63,14 @@ class ProfilesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ExplainProfile(self, request, context):
-        """Errors: InvalidArgument, NotFound (no such bucket).
+        """Explains how a bucket or a profile stores data, and why. Errors: InvalidArgument, NotFound (no such bucket).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetTier(self, request, context):
-        """An empty tier in the request changes nothing.
+        """Sets the tier of the cluster. An empty tier changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -103,7 +103,7 @@ def add_ProfilesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Profiles:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

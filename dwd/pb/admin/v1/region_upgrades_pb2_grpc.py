@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class RegionUpgradesStub:
-    """An upgrade of regions is the job upgrade.regions. The region in which it was started keeps its state.
+    """A multi-region upgrade runs as the job upgrade.regions. Its state is stored in the region that started it.
     """
 
     def __init__(self, channel):
@@ -58,33 +58,36 @@ class RegionUpgradesStub:
 
 
 class RegionUpgradesServicer:
-    """An upgrade of regions is the job upgrade.regions. The region in which it was started keeps its state.
+    """A multi-region upgrade runs as the job upgrade.regions. Its state is stored in the region that started it.
     """
 
     def ShowRegionUpgrade(self, request, context):
-        """Tells how the newest one stands that was started here, and what other regions may do with this one.
+        """Returns the status of the latest multi-region upgrade that this region started, and what this region allows other
+        regions to do.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ApproveRegionWeight(self, request, context):
-        """Lets a region have the weight that it waits for. Errors: NotFound, Conflict (it waits for no such approval).
+        """Approves the traffic weight that a region is waiting for. Errors: NotFound, Conflict (the region is not waiting for
+        this approval).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AllowRegionUpgrade(self, request, context):
-        """Lets other regions upgrade this one to a release, and steer its clients meanwhile. Errors: InvalidArgument,
-        NotFound (no federation).
+        """Allows other regions to upgrade this region to a release, and to shift its client traffic during the upgrade.
+        Errors: InvalidArgument, NotFound (no federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def WithdrawFromRegionUpgrade(self, request, context):
-        """Ends that consent, takes this region out of any upgrade of regions, and gives it its full weight.
+        """Revokes the permission from AllowRegionUpgrade, removes this region from any multi-region upgrade, and restores its
+        full traffic weight.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -122,7 +125,7 @@ def add_RegionUpgradesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class RegionUpgrades:
-    """An upgrade of regions is the job upgrade.regions. The region in which it was started keeps its state.
+    """A multi-region upgrade runs as the job upgrade.regions. Its state is stored in the region that started it.
     """
 
     @staticmethod

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class RegionsStub:
-    """Any node of any region answers. What changes the federation needs a majority of its regions: else Unavailable.
+    """Any node in any region can serve these calls. Changes to the federation require a majority of its regions, and fail
+    with Unavailable otherwise.
     """
 
     def __init__(self, channel):
@@ -83,69 +84,77 @@ class RegionsStub:
 
 
 class RegionsServicer:
-    """Any node of any region answers. What changes the federation needs a majority of its regions: else Unavailable.
+    """Any node in any region can serve these calls. Changes to the federation require a majority of its regions, and fail
+    with Unavailable otherwise.
     """
 
     def InitRegion(self, request, context):
-        """Makes this cluster the first region of a new federation. Errors: InvalidArgument, Conflict (it is in one).
+        """Creates a federation with this cluster as its first region. Errors: InvalidArgument, Conflict (the cluster is
+        already in a federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def InviteRegion(self, request, context):
-        """Makes the token with which one cluster can join. Errors: InvalidArgument, AlreadyExists, NotFound (no federation).
+        """Creates a token that lets one cluster join the federation. Errors: InvalidArgument, AlreadyExists, NotFound (no
+        federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def JoinRegion(self, request, context):
-        """Makes this cluster a region of the federation that made the token, and starts its seeding. It may be repeated.
-        Errors: InvalidArgument, PermissionDenied (the token was used), Conflict (it is in another federation).
+        """Adds this cluster as a region to the federation that issued the token, and starts seeding it. The call can be
+        repeated. Errors: InvalidArgument, PermissionDenied (the token was already used), Conflict (the cluster is in
+        another federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SecedeRegion(self, request, context):
-        """Lets this region, which was removed, serve again as a federation of its own. Errors: NotFound, Conflict.
+        """Detaches this region after it was removed, so that it serves again as a separate federation. Errors: NotFound,
+        Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def BelieveRoster(self, request, context):
-        """Takes the word of a witness for the one change that the error federation.unvouched named. Errors: NotFound.
+        """Accepts a membership change that only a witness reports. The error federation.unvouched identifies the change.
+        Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListRegions(self, request, context):
-        """Lists the regions, and asks each whether it answers. A cluster outside of any federation lists none.
+        """Lists the regions and checks whether each is reachable. The list is empty if the cluster is not in a federation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetRegion(self, request, context):
-        """Errors: InvalidArgument, NotFound, Conflict (only an active region can be paused).
+        """Updates the settings of a region. Errors: InvalidArgument, NotFound, Conflict (only an active region can be
+        paused).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowAccounts(self, request, context):
-        """Compares users, keys and buckets with each other region. Errors: NotFound (no federation).
+        """Compares this region's users, keys and buckets with those of every other region. Errors: NotFound (no federation).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def MergeBucket(self, request, context):
-        """Merges the buckets that other regions made under one name into this region's. Its owner and settings stay.
-        Errors: NotFound (no federation), Conflict (no other bucket has the name, or one is strong).
+        """Merges buckets that other regions created with the same name into this region's bucket, which keeps its owner and
+        settings. Errors: NotFound (no federation), Conflict (no other bucket has the name, or one of the buckets is
+        strongly consistent).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -208,7 +217,8 @@ def add_RegionsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Regions:
-    """Any node of any region answers. What changes the federation needs a majority of its regions: else Unavailable.
+    """Any node in any region can serve these calls. Changes to the federation require a majority of its regions, and fail
+    with Unavailable otherwise.
     """
 
     @staticmethod

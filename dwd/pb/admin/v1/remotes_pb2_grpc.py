@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class RemotesStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -58,13 +58,13 @@ class RemotesStub:
 
 
 class RemotesServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def SetRemote(self, request, context):
-        """Without an endpoint a known remote stays where it is, and gets new keys.
-        Errors: InvalidArgument, Busy (too many), Conflict (control is not of the version yet; another endpoint while blocks
-        of a storage class are kept at the known one).
+        """Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials.
+        Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the
+        endpoint would change while it stores blocks of a storage class).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -77,7 +77,7 @@ class RemotesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RemoveRemote(self, request, context):
-        """Errors: NotFound, Conflict (a job uses it).
+        """Removes a remote. Errors: NotFound, Conflict (a job uses the remote).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +121,7 @@ def add_RemotesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Remotes:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class RepositoriesStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -83,68 +83,71 @@ class RepositoriesStub:
 
 
 class RepositoriesServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def AddRepository(self, request, context):
-        """Makes a repository, or attaches an existing one where an identity is given.
-        Errors: InvalidArgument, AlreadyExists, NotFound, PermissionDenied (the identity does not open it).
+        """Creates a repository, or attaches an existing one if `identity` is set. Errors: InvalidArgument, AlreadyExists,
+        NotFound, PermissionDenied (the identity cannot decrypt the repository).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListRepositories(self, request, context):
-        """Answers from control alone, so also while a target is out of reach.
+        """Lists the repositories. Reads only the control group, so it works even if a backup target is unreachable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowRepository(self, request, context):
-        """Errors: NotFound.
+        """Returns a repository. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveRepository(self, request, context):
-        """Forgets a repository, and leaves its files. Errors: NotFound, Conflict (a policy or a job uses it).
+        """Removes a repository from the cluster without deleting its files. Errors: NotFound, Conflict (a policy or a job
+        uses the repository).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ChangeRecipients(self, request, context):
-        """Errors: NotFound, InvalidArgument, Conflict (it is read-only).
+        """Adds or removes the recipients of a repository. Errors: NotFound, InvalidArgument, Conflict (the repository is
+        read-only).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ScheduleUpkeep(self, request, context):
-        """Errors: NotFound, InvalidArgument.
+        """Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListBackups(self, request, context):
-        """Errors: NotFound.
+        """Lists the backups in a repository. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def HoldBackup(self, request, context):
-        """Sets or lifts a legal hold. Errors: NotFound, InvalidArgument, Conflict (it is read-only), Busy (a prune runs).
+        """Places or releases a legal hold on a backup. Errors: NotFound, InvalidArgument, Conflict (the repository is
+        read-only), Busy (a prune is running).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ProbeDirectory(self, request, context):
-        """Asks another node whether it sees the same directory. Errors: InvalidArgument.
+        """Checks whether the responding node sees the same directory as the calling node. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -207,7 +210,7 @@ def add_RepositoriesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Repositories:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

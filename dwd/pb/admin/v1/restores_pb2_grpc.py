@@ -45,7 +45,7 @@ class RestoresServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetRestore(self, request, context):
-        """Returns the instant that a restore brings back, and its proof once it is done.
+        """Returns the recovery point of a restore, and its verification result after it has finished.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AccessReviewsStub:
-    """Any node answers. One review is open at a time.
+    """Any node can serve these calls. Only one review can be open at a time.
     """
 
     def __init__(self, channel):
@@ -68,25 +68,26 @@ class AccessReviewsStub:
 
 
 class AccessReviewsServicer:
-    """Any node answers. One review is open at a time.
+    """Any node can serve these calls. Only one review can be open at a time.
     """
 
     def ListAccess(self, request, context):
-        """Lists who has which access, as a review found it or as it is now. Errors: NotFound.
+        """Lists who has which access, either as recorded by a review or currently. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListAccessReviews(self, request, context):
-        """Lists the reviews, oldest first.
+        """Lists the access reviews, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def OpenAccessReview(self, request, context):
-        """Opens a review. What nobody has attested when it is due expires. Errors: AlreadyExists, InvalidArgument, Conflict.
+        """Opens an access review. Access that is not attested by the due date expires. Errors: AlreadyExists,
+        InvalidArgument, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,14 +101,15 @@ class AccessReviewsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ExpireAccess(self, request, context):
-        """Takes access of the open review away now. Errors: NotFound, Conflict, InvalidArgument, SafetyRefused.
+        """Immediately expires access that is part of the open review. Errors: NotFound, Conflict, InvalidArgument,
+        SafetyRefused.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelAccessReview(self, request, context):
-        """Ends the open review, so that nothing more expires. Errors: NotFound.
+        """Cancels the open review, so that no more access expires. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -155,7 +157,7 @@ def add_AccessReviewsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AccessReviews:
-    """Any node answers. One review is open at a time.
+    """Any node can serve these calls. Only one review can be open at a time.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class RunbooksStub:
-    """A run is a job of the kind runbook.run, and is paused and cancelled as one.
+    """Runbooks run as the job runbook.run. To pause or cancel a run, pause or cancel its job.
     """
 
     def __init__(self, channel):
@@ -93,82 +93,85 @@ class RunbooksStub:
 
 
 class RunbooksServicer:
-    """A run is a job of the kind runbook.run, and is paused and cancelled as one.
+    """Runbooks run as the job runbook.run. To pause or cancel a run, pause or cancel its job.
     """
 
     def ListRunbooks(self, request, context):
-        """Lists the runbooks that are shipped, without their sources.
+        """Lists the built-in runbooks, without their source.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def LintRunbook(self, request, context):
-        """Describes a runbook, or lists what is wrong with it. Errors: NotFound.
+        """Validates a runbook, and returns its description or its problems. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RehearseRunbook(self, request, context):
-        """Makes a dry run, which changes nothing. Errors: InvalidArgument, NotFound.
+        """Performs a dry run of a runbook, which changes nothing. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def StartRunbook(self, request, context):
-        """Starts a run with the rights of the caller. Errors: InvalidArgument, NotFound, SafetyRefused (scripts), Busy.
+        """Starts a run with the caller's permissions. Errors: InvalidArgument, NotFound, SafetyRefused (scripts are not
+        allowed), Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListRunbookRuns(self, request, context):
-        """Lists the runs that are kept, the newest first, without their steps.
+        """Lists the retained runs, newest first, without their steps.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetRunbookRun(self, request, context):
-        """Tells a run with its steps. Errors: NotFound.
+        """Returns a run with its steps. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ApproveRunbookStep(self, request, context):
-        """Approves a step, or refuses to. Errors: NotFound, Conflict, PermissionDenied (the role, or the starter).
+        """Approves or rejects a step. Errors: NotFound, Conflict, PermissionDenied (the caller lacks the role, or started the
+        run).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AnswerRunbookStep(self, request, context):
-        """Answers a question, or settles a step that is in doubt. Errors: InvalidArgument, NotFound, Conflict.
+        """Answers a question, or resolves a step whose outcome is unknown. Errors: InvalidArgument, NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ClaimRunbookScript(self, request, context):
-        """Hands the script of a step to the starter, once. Errors: NotFound, Conflict, PermissionDenied.
+        """Returns the script of a step to the caller who started the run. A script can be claimed only once. Errors:
+        NotFound, Conflict, PermissionDenied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReportRunbookScript(self, request, context):
-        """Takes how a script ended. Errors: NotFound, Conflict, PermissionDenied.
+        """Reports the result of a script. Errors: NotFound, Conflict, PermissionDenied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AbandonRunbookScript(self, request, context):
-        """Says that a script was stopped before its end. An idempotent one is handed out again, any other is in doubt.
-        Errors: NotFound, Conflict, PermissionDenied (not the starter).
+        """Reports that a script was interrupted. An idempotent script can be claimed again. For any other script, the outcome
+        of the step becomes unknown. Errors: NotFound, Conflict, PermissionDenied (the caller did not start the run).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -241,7 +244,7 @@ def add_RunbooksServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Runbooks:
-    """A run is a job of the kind runbook.run, and is paused and cancelled as one.
+    """Runbooks run as the job runbook.run. To pause or cancel a run, pause or cancel its job.
     """
 
     @staticmethod

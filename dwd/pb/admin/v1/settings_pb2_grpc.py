@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ClusterSettingsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -68,47 +68,47 @@ class ClusterSettingsStub:
 
 
 class ClusterSettingsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ListClusterSettings(self, request, context):
-        """Errors: NotFound (the setting, node, bucket or region), InvalidArgument.
+        """Lists the cluster settings. Errors: NotFound (setting, node, bucket or region), InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExplainSetting(self, request, context):
-        """Asks every node which value it uses. Errors: NotFound, InvalidArgument.
+        """Explains a setting, and queries every node for the value that it uses. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListSettingVersions(self, request, context):
-        """The newest version comes first. Errors: NotFound (the setting).
+        """Lists the versions of the settings, newest first. Errors: NotFound (no such setting).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PlanSettings(self, request, context):
-        """Tells what ChangeSettings would do, and changes nothing. It has the same errors.
+        """Returns what ChangeSettings would do, without changing anything. Fails with the same errors as ChangeSettings.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ChangeSettings(self, request, context):
-        """Makes the whole change or none of it. Errors: NotFound; InvalidArgument (a bad, ineffective or contradicting
-        value); Conflict (somebody else changed the settings meanwhile).
+        """Changes settings atomically. Errors: NotFound, InvalidArgument (a value is invalid, has no effect, or contradicts
+        another), Conflict (concurrent change).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellSettingsInUse(self, request, context):
-        """For nodes: tells which values this node uses.
+        """Returns the values that this node uses. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -156,7 +156,7 @@ def add_ClusterSettingsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ClusterSettings:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

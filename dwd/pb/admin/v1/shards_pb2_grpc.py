@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ShardsStub:
-    """Any node answers. No call wakes a shard that hibernates.
+    """Any node can serve these calls. They do not wake hibernating shards.
     """
 
     def __init__(self, channel):
@@ -73,53 +73,54 @@ class ShardsStub:
 
 
 class ShardsServicer:
-    """Any node answers. No call wakes a shard that hibernates.
+    """Any node can serve these calls. They do not wake hibernating shards.
     """
 
     def ListShards(self, request, context):
-        """All shards in the order of their keys.
+        """Lists all shards in key order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowShard(self, request, context):
-        """One shard, and where a split would halve its load. Errors: NotFound.
+        """Returns one shard, and the split point that would halve its load. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListHotKeys(self, request, context):
-        """The keys that are used most, in one shard or in the 16 busiest. Errors: NotFound.
+        """Lists the most frequently used keys in one shard or in the 16 busiest shards. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ForecastShards(self, request, context):
-        """The load to come, and how far off earlier forecasts were. Errors: NotFound, Unavailable (control has no leader).
+        """Returns the load forecast and the error of earlier forecasts. Errors: NotFound, Unavailable (the control group has
+        no leader).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExplainShardMode(self, request, context):
-        """The mode that holds, and the criteria of all modes.
+        """Returns the sharding mode in effect and the criteria of all modes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListShardDecisions(self, request, context):
-        """What the cluster has decided about its shards, the newest last.
+        """Lists the cluster's decisions about its shards, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellShards(self, request, context):
-        """Between nodes: the replicas of the node that is asked.
+        """Returns reports on the replicas of the responding node. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -172,7 +173,7 @@ def add_ShardsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Shards:
-    """Any node answers. No call wakes a shard that hibernates.
+    """Any node can serve these calls. They do not wake hibernating shards.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SiemStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -58,11 +58,11 @@ class SiemStub:
 
 
 class SiemServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def AddSink(self, request, context):
-        """Errors: InvalidArgument, AlreadyExists, Unavailable (the trail cannot be read).
+        """Adds or replaces a sink. Errors: InvalidArgument, AlreadyExists, Unavailable (the audit log cannot be read).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -75,14 +75,15 @@ class SiemServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RemoveSink(self, request, context):
-        """Errors: NotFound.
+        """Removes a sink. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TestSink(self, request, context):
-        """Sends one test event from the node that is asked. A sink that fails is a result, not an error. Errors: NotFound.
+        """Sends one test event from the responding node. A sink failure is reported in the response, not as an error. Errors:
+        NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -120,7 +121,7 @@ def add_SiemServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Siem:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

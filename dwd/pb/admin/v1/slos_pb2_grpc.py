@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SlosStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -68,46 +68,46 @@ class SlosStub:
 
 
 class SlosServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def ListObjectives(self, request, context):
-        """Lists the objectives: those of the tier, and those that were applied.
+        """Lists the objectives, both the tier's defaults and the applied ones.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ApplyObjectives(self, request, context):
-        """Replaces the applied objectives with those of an OpenSLO file. Errors: InvalidArgument, NotFound (a bucket).
+        """Replaces the applied objectives with the objectives in an OpenSLO file. Errors: InvalidArgument, NotFound (bucket).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetSloStatus(self, request, context):
-        """Tells the budget and the burn rates of every objective. Errors: InvalidArgument.
+        """Returns the error budget and the burn rates of every objective. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExplainObjective(self, request, context):
-        """Tells what consumed the budget of one objective. Errors: NotFound, InvalidArgument.
+        """Explains what consumed the error budget of one objective. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListSloReports(self, request, context):
-        """Lists the monthly reports that are stored.
+        """Lists the stored monthly reports.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetSloReport(self, request, context):
-        """Returns the report of a month as a file. Errors: NotFound, InvalidArgument.
+        """Returns the report for one month as a file. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -155,7 +155,7 @@ def add_SlosServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Slos:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SqlStub:
-    """Admins, operators and auditors see the queries of everybody. Other callers see their own.
+    """Admins, operators and auditors can see all queries. Other callers can see only their own.
     """
 
     def __init__(self, channel):
@@ -58,33 +58,34 @@ class SqlStub:
 
 
 class SqlServicer:
-    """Admins, operators and auditors see the queries of everybody. Other callers see their own.
+    """Admins, operators and auditors can see all queries. Other callers can see only their own.
     """
 
     def RunQuery(self, request, context):
-        """Runs a statement on the node that is called, with the caller's rights. Cancelling the call cancels the query.
-        An error has the field `sqlstate`, and `position` where the text is at fault. It may come after rows.
+        """Runs a statement on the responding node with the caller's permissions. Canceling the call cancels the query. An
+        error has the field `sqlstate`, and also `position` if the problem is in the query text. An error can arrive after
+        rows were sent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListQueries(self, request, context):
-        """Tells the queries that all nodes run now, or have run lately.
+        """Lists the running or recent queries on all nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelQuery(self, request, context):
-        """Ends a query, on whichever node it runs. Admins and operators may end those of others. Errors: NotFound.
+        """Cancels a query on any node. Admins and operators can cancel the queries of other users. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetSqlUsage(self, request, context):
-        """Tells what each user was charged on each day.
+        """Returns the daily usage of each user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -122,7 +123,7 @@ def add_SqlServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Sql:
-    """Admins, operators and auditors see the queries of everybody. Other callers see their own.
+    """Admins, operators and auditors can see all queries. Other callers can see only their own.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SqlViewsStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -58,33 +58,33 @@ class SqlViewsStub:
 
 
 class SqlViewsServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def CreateView(self, request, context):
-        """Reads the head of the first file with the caller's rights, to learn the columns.
-        Errors: InvalidArgument, AlreadyExists, NotFound (no object matches), and those of a query.
+        """Creates a view. Reads the start of the first file with the caller's permissions to detect the columns. Errors:
+        InvalidArgument, AlreadyExists, NotFound (no object matches), and any query error.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListViews(self, request, context):
-        """Tells no columns.
+        """Lists the views, without their columns.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetView(self, request, context):
-        """Errors: NotFound.
+        """Returns a view. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DropView(self, request, context):
-        """Deletes no object. Queries that have begun go on. Errors: NotFound.
+        """Drops a view. No objects are deleted, and running queries continue. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -122,7 +122,7 @@ def add_SqlViewsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SqlViews:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

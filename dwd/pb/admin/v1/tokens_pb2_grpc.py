@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class TokensStub:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def __init__(self, channel):
@@ -58,11 +58,12 @@ class TokensStub:
 
 
 class TokensServicer:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     def CreateToken(self, request, context):
-        """Errors: InvalidArgument, NotFound (no such user), Conflict (control is not of the version yet).
+        """Creates a token. Errors: InvalidArgument, NotFound (no such user), Conflict (the version of the control group is
+        too old).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -75,14 +76,14 @@ class TokensServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetToken(self, request, context):
-        """Errors: NotFound.
+        """Returns a token, without its secret. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RevokeToken(self, request, context):
-        """Errors: NotFound.
+        """Revokes a token. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -120,7 +121,7 @@ def add_TokensServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Tokens:
-    """Any node answers.
+    """Any node can serve these calls.
     """
 
     @staticmethod

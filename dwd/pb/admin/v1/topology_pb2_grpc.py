@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class TopologyStub:
-    """Goals and autopilot are settings: survival.goal, autopilot.enabled and autopilot.grace.
-    Failovers inside a region are jobs: failover.leader, failover.node and failover.zone.
+    """Survival goals and autopilot are configured with the settings survival.goal, autopilot.enabled and autopilot.grace.
+    Failovers within a region run as jobs: failover.leader, failover.node and failover.zone.
     """
 
     def __init__(self, channel):
@@ -64,40 +64,40 @@ class TopologyStub:
 
 
 class TopologyServicer:
-    """Goals and autopilot are settings: survival.goal, autopilot.enabled and autopilot.grace.
-    Failovers inside a region are jobs: failover.leader, failover.node and failover.zone.
+    """Survival goals and autopilot are configured with the settings survival.goal, autopilot.enabled and autopilot.grace.
+    Failovers within a region run as jobs: failover.leader, failover.node and failover.zone.
     """
 
     def ShowTree(self, request, context):
-        """Tells the health and fill of every failure domain, and what its loss would cost. Errors: InvalidArgument.
+        """Returns the health and space usage of every failure domain, and the impact of losing it. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListGoals(self, request, context):
-        """Tells whether buckets keep their survival goals. Errors: NotFound (no such bucket).
+        """Lists whether buckets meet their survival goals. Errors: NotFound (no such bucket).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowAutopilot(self, request, context):
-        """Lists the nodes that are down, and what autopilot does about each.
+        """Lists the nodes that are down, and the autopilot status of each.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetMaintenance(self, request, context):
-        """Begins or ends the maintenance of nodes. Errors: InvalidArgument, NotFound, Conflict (an upgrade is under way).
+        """Starts or ends maintenance on nodes. Errors: InvalidArgument, NotFound, Conflict (an upgrade is in progress).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TellTraffic(self, request, context):
-        """Tells another node whether clients still use this one.
+        """Returns whether clients still use this node. Nodes call this method on each other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -140,8 +140,8 @@ def add_TopologyServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Topology:
-    """Goals and autopilot are settings: survival.goal, autopilot.enabled and autopilot.grace.
-    Failovers inside a region are jobs: failover.leader, failover.node and failover.zone.
+    """Survival goals and autopilot are configured with the settings survival.goal, autopilot.enabled and autopilot.grace.
+    Failovers within a region run as jobs: failover.leader, failover.node and failover.zone.
     """
 
     @staticmethod

@@ -76,14 +76,14 @@ class UpgradesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CheckUpgrade(self, request, context):
-        """Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument.
+        """Runs the preflight checks without changing anything. The call can take five minutes. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ShowUpgrade(self, request, context):
-        """How an upgrade stands, and what each node runs now. It needs no quorum. Errors: NotFound.
+        """Returns the status of an upgrade and the release that each node runs. Does not require a quorum. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -96,28 +96,29 @@ class UpgradesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def PauseUpgrade(self, request, context):
-        """Errors: NotFound, Conflict (nothing runs).
+        """Pauses an upgrade. Errors: NotFound, Conflict (nothing is running).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ResumeUpgrade(self, request, context):
-        """Goes on with an upgrade or a rollback that is paused or has stopped. Errors: NotFound, Conflict.
+        """Resumes a paused or stopped upgrade or rollback. Errors: NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListMigrations(self, request, context):
-        """The migrations that the node which answers knows, and how far each is.
+        """Lists the migrations that the responding node knows, with their progress.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RehearseMigrations(self, request, context):
-        """Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do.
+        """Runs the pending migrations on a copy of each group, without changing anything. The call takes as long as the
+        migrations do.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ValidationStub:
-    """Any node answers, for its own version.
+    """Any node can serve these calls. It reports the rules of its own version.
     """
 
     def __init__(self, channel):
@@ -63,7 +63,7 @@ class ValidationStub:
 
 
 class ValidationServicer:
-    """Any node answers, for its own version.
+    """Any node can serve these calls. It reports the rules of its own version.
     """
 
     def ListFields(self, request, context):
@@ -73,7 +73,8 @@ class ValidationServicer:
         raise NotImplementedError('Method not implemented!')
 
     def TestField(self, request, context):
-        """Errors: NotFound (no such field). A value that is refused is an answer, not an error.
+        """Tests a value against the rules of a field. A rejected value is reported in the response, not as an error. Errors:
+        NotFound (no such field).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -86,7 +87,8 @@ class ValidationServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetBucketRules(self, request, context):
-        """For objects stored from the answer on. Errors: InvalidArgument, NotFound.
+        """Sets the validation rules of a bucket. They apply to objects that are stored after the call returns. Errors:
+        InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -135,7 +137,7 @@ def add_ValidationServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Validation:
-    """Any node answers, for its own version.
+    """Any node can serve these calls. It reports the rules of its own version.
     """
 
     @staticmethod
