@@ -104,7 +104,7 @@ async def test_job_starts_once_when_many_times_were_missed(node: DrNode) -> None
 
 
 async def test_schedule_says_why_when_its_job_is_refused(node: DrNode) -> None:
-    assert "no kind of job" in (await overdue(node, "test.unknown")).trouble
+    assert "unknown job kind" in (await overdue(node, "test.unknown")).trouble
 
 
 def at(text: str) -> int:

@@ -136,7 +136,7 @@ async def test_injection_is_undone_when_the_cluster_degrades_or_the_scenario_bre
     with pytest.raises(Busy):
         await stage.node.start(KIND, scenario="corruption")
     stage.reasons = ("node n2 is down",)
-    assert (await stage.report(job)).failures == ("this cluster degraded: node n2 is down",)
+    assert (await stage.report(job)).failures == ("this cluster became degraded: node n2 is down",)
     stage.reasons, stage.hangs, stage.breaks = (), False, True
     assert "a defect" in (await stage.report(await stage.node.start(KIND, **LIVE))).failures[0]
 

@@ -93,7 +93,7 @@ async def test_dead_node_is_named_and_only_probed_until_it_is_back(three: Three)
         ({"metric": "test.history.sent", "read": "median"}, "quantile"),
         ({"metric": "test.history.sent", "by": ["regoin"]}, "region, node"),
         ({"metric": "test.history.sent", "where": [{"label": "node", "match": "<"}]}, "=~"),
-        ({"metric": "m", "where": [{"label": "a", "match": "=~", "value": str(n)} for n in range(33)]}, "32 different"),
+        ({"metric": "m", "where": [{"label": "a", "match": "=~", "value": str(n)} for n in range(33)]}, "32 distinct"),
     ],
 )
 async def test_refusal_says_what_can_be_asked(

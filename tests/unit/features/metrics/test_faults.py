@@ -76,7 +76,7 @@ async def test_memory_answers_while_the_disk_is_full_and_is_saved_afterwards(nod
     node.full = True
     await node.restart(gently=False)
     await node.serve(70)
-    assert "cannot be used" in node.local.trouble
+    assert "cannot use the metrics history" in node.local.trouble
     assert await total(node) == [70]
     node.full = False
     await node.serve(1)

@@ -134,7 +134,7 @@ async def test_end_of_an_earlier_attempt_does_not_count_for_the_next(harness: Ha
     await harness.say("ann", "AnswerRunbookStep", job, text="again")
     await harness.until(job, lambda run: run.steps[0].wants == "script")
     second = await harness.say("ann", CLAIM, job)
-    with pytest.raises(Conflict, match="begun again"):
+    with pytest.raises(Conflict, match="was restarted"):
         await harness.say("ann", "ReportRunbookScript", job, attempt=first.attempt, negative=True)
     await harness.say("ann", "ReportRunbookScript", job, attempt=second.attempt)
     assert (await harness.ended(job)).state == "done"

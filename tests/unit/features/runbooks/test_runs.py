@@ -101,7 +101,7 @@ async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(harness: 
         job = await harness.start(f"[{{do: scrub, undo: [{mark(name)}]}}, {FAIL}]")
         if not (run := await harness.halted(job)).over:
             assert run.steps[-1].state == "doubtful"
-            assert run.steps[-1].error.endswith("its runner was interrupted")
+            assert run.steps[-1].error.endswith("the job runner was interrupted")
             verdicts.add(verdict := "done" if name in await harness.tokens() else "again")
             await harness.say("ann", ANSWER, job, text=verdict)
         assert (await harness.ended(job)).outcome == "bad: expected false; steps undone: 1"
@@ -132,18 +132,18 @@ async def test_approval_needs_other_people_of_the_role(harness: Harness) -> None
     await harness.say("otto", APPROVE, job, negative=True, text="Not today.")
     run = await harness.ended(job)
     assert [one.by for one in run.steps[0].replies] == ["operator/bob", "operator/cat"]
-    assert run.outcome == "approve_2: operator/otto refused. Not today."
+    assert run.outcome == "approve_2: operator/otto rejected the step. Not today."
 
 
-@pytest.mark.parametrize("fate", ["may not call", "revoked", "not the one"])
+@pytest.mark.parametrize("fate", ["not allowed to call", "revoked", "not the identity"])
 async def test_step_is_refused_when_the_starter_has_lost_the_right(harness: Harness, fate: str) -> None:
     job = await harness.start(f"[{{ask: go, choices: [yes]}}, {mark('a')}]")
     await harness.halted(job)
-    if fate == "may not call":
+    if fate == "not allowed to call":
         await harness.admit("ann", Role.OPERATOR)
     else:
         await harness.meta.control(RevokeOperator(name="ann"), deadline=soon())
-    if fate == "not the one":
+    if fate == "not the identity":
         await harness.admit("ann", Role.ADMIN, b"another")
     for by, text, refusal in (("otto", "yes", PermissionDenied), ("bob", "no", InvalidArgument)):
         with pytest.raises(refusal):
@@ -161,13 +161,13 @@ async def test_job_start_gives_no_more_rights(harness: Harness, monkeypatch: Any
     monkeypatch.setattr(
         "dwd.features.runbooks.library.shipped", lambda: {"trial": order("[do: keyring.rotate]").runbook.source}
     )
-    assert "has no say" in await outcome()
+    assert "is not allowed to manage" in await outcome()
     with pytest.raises(InvalidArgument, match="secret"):
         await outcome(key="hunter2")
     ann = await harness.parts.admin.identify("operator/ann")
     hers = journal.Run(runbook="trial", source="", parameters={}, starter=ann, began_unix_ms=0)
     await journal.Journal(harness.parts).orders.put("hers", hers)
-    assert "somebody else's" in await outcome(order="hers")
+    assert "requested by someone else" in await outcome(order="hers")
 
 
 async def test_secrets_reach_methods_and_scripts_and_nothing_else(harness: Harness) -> None:
@@ -200,7 +200,7 @@ async def test_secrets_reach_methods_and_scripts_and_nothing_else(harness: Harne
             _, said = run_script(given.script, given.environment, given.seconds) or (1, "")
             await harness.say("ann", "ReportRunbookScript", job, text=said)
             run = await harness.ended(job)
-    assert "no place for a secret" in run.outcome
+    assert "cannot contain a secret" in run.outcome
     assert json.loads(run.steps[3].output_json) == {"output": "*** ***"}
     assert posted[0][1] == "sha256=" + hmac.digest(b"hunter2", posted[0][0], "sha256").hex()
     seen = repr((run, logs, posted, await records(harness), harness.meta.view.job(parse_job_name(job))))
@@ -214,7 +214,7 @@ async def test_dry_run_tries_everything_and_changes_nothing(harness: Harness) ->
     run = await harness.call("ann", "Runbooks/RehearseRunbook", order(steps))
     assert [step.state for step in run.steps] == ["done", "planned", "unsure", "planned", "unsure", "planned"]
     assert (run.outcome, run.steps[3].text) == ("", "- it would work")
-    assert "may not call" in (await harness.call("otto", "Runbooks/RehearseRunbook", order(steps))).outcome
+    assert "is not allowed to call" in (await harness.call("otto", "Runbooks/RehearseRunbook", order(steps))).outcome
     run = await harness.call("ann", "Runbooks/RehearseRunbook", order(f"[{FAIL}, {{notify: hi, to: 'http://a'}}]"))
     assert [step.state for step in run.steps] == ["failed", "failed"]
     assert not any((await harness.tokens(), await chores(harness), await records(harness)))

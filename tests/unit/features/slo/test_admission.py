@@ -67,4 +67,4 @@ async def test_drill_counts_once_holds_nothing_and_stops_when_requests_burn(site
     assert not await Admission(site.meta, site.clock).blocker_of_job("bucket.profile")
     assert await burning(site.meta, site.clock) == []
     await spend(site, 5)
-    assert await burning(site.meta, site.clock) == ["the error budget of availability burns"]
+    assert await burning(site.meta, site.clock) == ["the error budget of availability is burning"]

@@ -49,7 +49,7 @@ def test_budget_follows_the_share_of_failures_once_30_days_are_counted() -> None
 def test_young_cluster_spends_no_more_than_the_time_it_has_run() -> None:
     found = stands(*[(1, 1)] * 6, since=NOW - 30)
     assert (found.seconds_left, found.burning) == (pytest.approx(43.2 * 60 - 30), ())
-    assert "within the budget: a." in below_target([found])
+    assert "within budget: a." in below_target([found])
     assert below_target([stands((0, 0)), stands((10**6, 500)), stands((10**6, 2_000))]) == ""
 
 

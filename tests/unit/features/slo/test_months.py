@@ -50,7 +50,7 @@ async def test_report_is_stored_and_sent_once_after_the_months_end(site: Site) -
     with pytest.raises(Unavailable):
         await post.work_at("2023-12-01T02:00Z")
     post.fails = False
-    assert await post.work_at("2023-12-01T02:05Z") == [("Service levels of 2023-11", "met")]
+    assert await post.work_at("2023-12-01T02:05Z") == [("Service levels for 2023-11", "met")]
     assert await post.work_at("2023-12-01T02:10Z") == []
     assert (await post.months.names(), await post.total("last"), await post.total("this")) == (["2023-11"], 1, 20)
     assert (await post.months.report("this")).verdict == "in budget"
@@ -81,7 +81,7 @@ async def test_late_counts_amend_the_report_which_is_sent_again_only_if_they_mat
     await post.count_at("2023-11-30T10:00Z", 1)
     assert (await post.work_at("2023-12-02T03:00Z"), await post.total("last")) == ([], 51)
     await post.count_at("2023-11-30T11:00Z", 0, failed=1)
-    assert await post.work_at("2023-12-03T03:00Z") == [("Service levels of 2023-11, amended", "missed")]
+    assert await post.work_at("2023-12-03T03:00Z") == [("Service levels for 2023-11, amended", "missed")]
     assert len({(await message_of(one)).dedup_key for one in post.sent}) == 2
 
 
@@ -106,5 +106,5 @@ async def test_markup_in_names_stays_text_in_every_form(site: Site) -> None:
     assert "<img" not in html
     (attachment,) = (await message_of(report)).attachments  # reportlab would fail on an image that is not there
     assert attachment.content.startswith(b"%PDF")
-    with pytest.raises(InvalidArgument, match="no format"):
+    with pytest.raises(InvalidArgument, match="unknown format"):
         rendered(report, "docx")

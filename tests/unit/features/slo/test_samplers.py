@@ -104,4 +104,4 @@ async def test_time_in_which_no_node_counted_is_named(site: Site) -> None:
     await site.boot()
     await site.tick()
     assert (await site.standing("exposure")).unmeasured_seconds == 7_198
-    assert "No node reported" in unmeasured(await site.reader.current())
+    assert "No data for" in unmeasured(await site.reader.current())

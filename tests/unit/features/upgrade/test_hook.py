@@ -43,7 +43,7 @@ async def test_exit_code_decides_whether_it_is_called_again_and_its_output_is_in
 
 
 async def test_hook_that_hangs_is_ended(tmp_path: Path) -> None:
-    with pytest.raises(DwError, match="did not end within"):
+    with pytest.raises(DwError, match="timed out after"):
         await call(tmp_path, "sleep 600", seconds=0.05)
 
 

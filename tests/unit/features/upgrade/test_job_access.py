@@ -33,7 +33,7 @@ def context_in(monkeypatch: pytest.MonkeyPatch) -> Callable[[Phase], Any]:
 async def test_only_an_admin_rolls_back_what_was_finalised(context_in: Callable[[Phase], Any]) -> None:
     await require_start(context_in(Phase.ROLLING_BACK), Role.OPERATOR, ROLLBACK, ())
     await require_start(context_in(Phase.FINALIZED), Role.ADMIN, ROLLBACK, ())
-    with pytest.raises(PermissionDenied, match="finalised"):
+    with pytest.raises(PermissionDenied, match="finalized"):
         await require_start(context_in(Phase.FINALIZED), Role.OPERATOR, ROLLBACK, ())
 
 

@@ -132,9 +132,9 @@ def test_canary_is_judged_against_its_peers(own: Served, peer: Served, fault: st
 
 
 def test_evidence_says_what_could_not_be_judged() -> None:
-    assert "too few were served" in evidence([served("n2")], "n1", SoakCursor(seconds=600))
+    assert "too few requests" in evidence([served("n2")], "n1", SoakCursor(seconds=600))
     assert evidence([served("n1"), served("n2")], "n1", SoakCursor(seconds=600)).endswith(
-        "10 min, judged by 1000 requests"
+        "10 min, based on 1000 requests"
     )
 
 

@@ -47,14 +47,14 @@ def outcome(finding: PreflightResult) -> str:
     [
         ("1.0.0 1.0.0", FIRST, "1.1.0", "passed", "1.0.0 to 1.1.0"),
         ("1.1.0 1.0.0", FIRST, "1.1.0", "passed", "1.0.0 to 1.1.0"),
-        ("1.1.0", FIRST, "1.1.1", "passed", "finalised at 1.0"),
-        ("1.1.0", SECOND, "1.1.1", "passed", "finalised at 1.1"),
+        ("1.1.0", FIRST, "1.1.1", "passed", "finalized at 1.0"),
+        ("1.1.0", SECOND, "1.1.1", "passed", "finalized at 1.1"),
         ("1.1.0", SECOND, "2.0.0", "passed", "1.1.0 to 2.0.0"),
-        ("2.0.0", FIRST, "2.0.1", "passed", "finalised at 1.0"),
+        ("2.0.0", FIRST, "2.0.1", "passed", "finalized at 1.0"),
         ("1.1.0", FIRST, "2.0.0", "blocks", "upgrade finalize"),
         ("1.1.0", SECOND, "1.3.0", "blocks", "skips a version"),
         ("1.1.0", SECOND, "1.0.0", "blocks", "upgrade rollback"),
-        ("1.1.0 1.1.0", FIRST, "1.1.0", "passed", "by hand"),
+        ("1.1.0 1.1.0", FIRST, "1.1.0", "passed", "manually"),
         ("1.1.0 1.1.0", SECOND, "1.1.0", "blocks", "already"),
         ("1.0.0 1.1.0", FIRST, "1.1.1", "blocks", "the nodes run 1.0.0, 1.1.0"),
     ],
@@ -86,7 +86,7 @@ def test_a_node_that_was_switched_by_hand_must_have_its_way_back() -> None:
 def test_nodes_block_when_one_is_down_or_failed_over() -> None:
     up = Daemon(name="n1", up=True)
     assert preflight.nodes([up]).passed
-    assert preflight.nodes([up, Daemon(name="n2", up=False)]).text == "no answer from n2"
+    assert preflight.nodes([up, Daemon(name="n2", up=False)]).text == "no response from n2"
     assert outcome(preflight.nodes([replace(up, failed_over=True)])) == "blocks"
 
 
@@ -98,7 +98,7 @@ async def test_the_quorum_is_waivable_only_where_the_cluster_is_too_small_to_kee
     assert preflight.quorum(picture).passed
     broken = replace(picture.groups[1], working=frozenset({NodeId(1), NodeId(2)}))
     found = preflight.quorum(replace(picture, groups=(picture.groups[0], broken)))
-    assert (outcome(found), found.text[:-1]) == ("blocks", "group 1 stops without node n")
+    assert (outcome(found), found.text[:-1]) == ("blocks", "group 1 loses quorum without node n")
     lost = replace(broken, working=frozenset({NodeId(1)}))
     assert preflight.quorum(replace(picture, groups=(lost,))).text == "group 1 has no quorum"
 
@@ -120,7 +120,7 @@ async def test_only_jobs_that_must_not_be_interrupted_block() -> None:
     scrub, rotation = (cluster.job(cluster.create(k, {}, JobPlan(steps=("a",)))) for k in ("scrub", "keyring.rotate"))
     assert preflight.jobs([scrub]).passed
     found = preflight.jobs([scrub, rotation])
-    assert (outcome(found), "(keyring.rotate) is not over" in found.text) == ("blocks", True)
+    assert (outcome(found), "(keyring.rotate) has not finished" in found.text) == ("blocks", True)
 
 
 @pytest.mark.parametrize(
@@ -168,13 +168,13 @@ def test_an_error_budget_that_is_spent_or_burns_blocks_unless_it_is_that_of_dril
 
 def test_a_waiver_lifts_only_its_own_blocker_and_only_a_waivable_one() -> None:
     found = [preflight.backups({}), preflight.disk({"n1": [replace(ROOMY, free=0)]})]
-    assert preflight.require_clear(found[:1], ["backups"]) == ("the check backups is waived",)
+    assert preflight.require_clear(found[:1], ["backups"]) == ("check backups is waived",)
     with pytest.raises(SafetyRefused) as refused:
         preflight.require_clear(found, ["disk"])
     assert refused.value.fields["checks"] == "backups,disk"
     assert "--waive backups" in refused.value.hint
     assert "--waive disk" not in refused.value.hint
-    for name, why in (("versions", "cannot be waived"), ("moon", "is no check")):
+    for name, why in (("versions", "cannot be waived"), ("moon", "is not a known check")):
         with pytest.raises(InvalidArgument, match=why):
             preflight.require_clear([], [name])
 

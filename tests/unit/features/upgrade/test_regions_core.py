@@ -74,7 +74,7 @@ def test_approval_opens_one_gate_only_when_it_is_repeated() -> None:
 
 @pytest.mark.parametrize(("percent", "region"), [(50, "us"), (0, "us"), (5, "eu")])
 def test_approval_is_refused_when_it_is_not_awaited(percent: int, region: str) -> None:
-    with pytest.raises(Conflict, match="nothing waits"):
+    with pytest.raises(Conflict, match=r"no approval of .* is pending"):
         approve(look(BOTTOM, gates=(5, 50)), percent, region)
 
 
@@ -101,14 +101,14 @@ def test_minute_of_a_miss_is_not_judged_again_when_the_weight_rises_in_it() -> N
 
 @pytest.mark.parametrize("consent", [Consent(), Consent(target="1.3.0")])
 def test_other_region_is_refused_when_this_one_has_not_allowed_the_release(consent: Consent) -> None:
-    with pytest.raises(PermissionDenied, match="does not let"):
+    with pytest.raises(PermissionDenied, match="does not allow"):
         claim(consent)
     assert claim(consent, asker=US).live_claim
 
 
 def test_runner_changes_nothing_when_its_heir_was_heard() -> None:
     held, stale = claim(ALLOWED), replace(WARRANT, epoch=1)
-    with pytest.raises(Conflict, match="later runner"):
+    with pytest.raises(Conflict, match="newer job runner"):
         claim(held, stale)
     assert claims.dismissed(held, stale, asker=EU, upgraded=False) == held
 
@@ -123,7 +123,7 @@ def test_second_region_is_refused_until_the_first_has_ended() -> None:
 
 def test_late_request_is_refused_when_its_job_has_ended() -> None:
     ended = claims.dismissed(claim(ALLOWED), WARRANT, asker=EU, upgraded=False)
-    with pytest.raises(Conflict, match="taken out"):
+    with pytest.raises(Conflict, match="withdrawn from"):
         claim(ended)
     assert claim(ended, replace(WARRANT, job=8, epoch=1)).live_claim
 

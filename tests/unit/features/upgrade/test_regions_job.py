@@ -200,7 +200,7 @@ async def test_regions_are_upgraded_without_clients_and_get_them_back_when_appro
     await eu.start(approve="25")
     await eu.waits_for("approve us 25")
     assert (await us.weight.percent(), await eu.weight.percent(), eu.roll.weights) == (10, 100, [])
-    with pytest.raises(Conflict, match="has started an upgrade of regions"):
+    with pytest.raises(Conflict, match="has already started a multi-region upgrade"):
         await eu.start()
     await eu.rollouts.approve("us", 25, by="bob")
     await eu.waits_for("approve eu 25")
@@ -233,7 +233,7 @@ async def test_nothing_is_changed_when_a_region_refuses_the_plan(two: list[Place
     with pytest.raises(SafetyRefused, match="in region us: no backup"):
         await eu.start()
     await us.agent.withdraw()
-    with pytest.raises(PermissionDenied, match="does not let"):
+    with pytest.raises(PermissionDenied, match="does not allow"):
         await eu.start()
 
     def too_old(_from: str, _to: str, request: Any) -> Any:
@@ -242,7 +242,7 @@ async def test_nothing_is_changed_when_a_region_refuses_the_plan(two: list[Place
         return request
 
     eu.world.wires.meddle = too_old
-    with pytest.raises(SafetyRefused, match="knows upgrades"):
+    with pytest.raises(SafetyRefused, match="supports managed upgrades"):
         await eu.start()
     assert not eu.jobs.live()
 
@@ -285,9 +285,9 @@ async def test_region_is_upgraded_in_place_only_by_force_when_the_other_is_down(
     eu, us = two
     eu.world.wires.cut("eu", "us")
     await eu.sees(Partition.SPLIT)
-    with pytest.raises(SafetyRefused, match="us does not answer"):
+    with pytest.raises(SafetyRefused, match="us is unreachable"):
         await eu.start(force=True)
-    with pytest.raises(SafetyRefused, match="no other region can take"):
+    with pytest.raises(SafetyRefused, match="no other region can serve"):
         await eu.start(regions="eu")
     await eu.start(regions="eu", force=True)
     assert (await eu.ended()).state is JobState.DONE
@@ -297,7 +297,7 @@ async def test_region_is_upgraded_in_place_only_by_force_when_the_other_is_down(
     for place in two:
         await place.sees(Partition.NONE)
     await eu.start()
-    assert (await eu.ended()).plan.lines[1] == f"eu runs {TARGET} already"
+    assert (await eu.ended()).plan.lines[1] == f"eu already runs {TARGET}"
     assert (us.roll.weights, eu.roll.weights) == ([0], [100])
 
 
@@ -422,7 +422,7 @@ async def test_preflight_refuses_to_leave_a_region_two_series_behind(
     assert await warnings("1.3.0") == ()
     two[1].series = SERIES[1]
     assert await warnings("1.2.1") == ()
-    with pytest.raises(SafetyRefused, match=r"is at 1\.1, and cannot work with 1\.3\.0"):
+    with pytest.raises(SafetyRefused, match=r"is at 1\.1, which is not compatible with 1\.3\.0"):
         await warnings("1.3.0")
     cut = Unavailable("test.cut", "no link")
     monkeypatch.setattr(two[0].agent, "_links", Mock(ask=AsyncMock(side_effect=[cut, Mock(series="1.1"), cut, cut])))

@@ -102,7 +102,7 @@ async def test_nodes_of_a_zone_leave_together_when_every_bucket_survives_a_zone(
         (Flaws(crash_loops={"n2"}), 20, "it has crashed 3 times"),
         (Flaws(slow_after=0), 20, "it is slow"),
         pytest.param(Flaws(slow_after=560), 600, "it is slow", marks=pytest.mark.campaign),
-        (Flaws(leak_per_second=2 * MIB), 600, "its memory keeps growing"),
+        (Flaws(leak_per_second=2 * MIB), 600, "its memory usage keeps growing"),
     ],
 )
 @virtually
@@ -136,7 +136,7 @@ async def test_canary_goes_back_when_its_machine_falls_silent_and_returns() -> N
     site.power("n2", on=False)
     await site.until(lambda: site.upgrade.phase is Phase.ROLLING_BACK, 60)
     site.power("n2", on=True)
-    failed(await site.cluster.over(job), "upgrade.rolled_back", "has not answered")
+    failed(await site.cluster.over(job), "upgrade.rolled_back", "has not responded")
     is_at(site, OLD, Phase.ROLLED_BACK)
 
 
@@ -190,13 +190,13 @@ async def test_all_go_back_and_the_broken_node_first_when_that_was_ordered() -> 
 async def test_upgrade_stops_when_a_slot_is_gone_and_when_a_node_that_had_arrived_runs_the_old_release() -> None:
     site = Site(zones="abcd")
     site.machines["n4"].lacks = NEW
-    failed(await site.run(), "upgrade.stopped", "n4 cannot be switched: 1.2.0 is not installed")
+    failed(await site.run(), "upgrade.stopped", "cannot switch n4: 1.2.0 is not installed")
     site.machines["n4"].lacks = ""
     job = (await site.desk.resume(by="bob")).job
     await site.until(lambda: any(one.node == "n4" and one.stage is Stage.DONE for one in site.passages()))
     await site.jobs.ask(job, JobWish.PAUSE, deadline=1e12)
     await site.activate("n4", OLD)
-    failed(await resumed(site), "upgrade.stopped", "n4 failed: it runs 1.1.0 again")
+    failed(await resumed(site), "upgrade.stopped", "n4 failed: it is running 1.1.0 again")
     await resumed(site)
     is_at(site, NEW, Phase.UPGRADED)
 
@@ -209,7 +209,7 @@ async def test_no_further_node_leaves_when_an_objective_burns() -> None:
         site.burning = (BURNING,) if name == "n3" else ()
 
     site.on_switch = burn
-    failed(await site.run(), "upgrade.stopped", "the objective availability is burning")
+    failed(await site.run(), "upgrade.stopped", "objective availability is burning")
     assert site.machines["n1"].runs == OLD
 
 
@@ -219,7 +219,7 @@ async def test_no_node_leaves_while_another_is_down_and_nothing_goes_back_for_th
     job = await site.start(on_failure="rollback")
     await site.until(lambda: site.events()[-1:] == ["upgrade.node_switched"])
     site.power("n5", on=False)
-    failed(await site.cluster.over(job), "upgrade.stopped", "n3 cannot leave: no answer from n5")
+    failed(await site.cluster.over(job), "upgrade.stopped", "cannot restart n3: no response from n5")
     assert site.switches == [("n2", NEW)]
 
 
@@ -290,7 +290,7 @@ async def test_from_the_first_release_and_back_and_there_again() -> None:
     row = await site.run(ROLLBACK)
     assert site.upgrade.straggler is not None
     last = site.upgrade.straggler.node
-    assert row.result.startswith(f"{last} now changes")
+    assert row.result.startswith(f"{last} is now switching")
     site.on_switch = site.crash  # it never writes that it has ordered its switch
     await site.until(lambda: site.releases() == {FIRST}, 30)
     site.on_switch = lambda _name: None
@@ -340,7 +340,7 @@ async def test_rollback_is_refused_without_an_upgrade_and_without_the_old_slot()
         await site.start(ROLLBACK)
     await site.run()
     site.machines["n3"].lacks = OLD
-    with pytest.raises(SafetyRefused, match=r"1\.1\.0 is not on n3"):
+    with pytest.raises(SafetyRefused, match=r"1\.1\.0 is not installed on n3"):
         await site.start(ROLLBACK)
 
 
@@ -354,7 +354,7 @@ async def test_finalising_starts_by_the_clock_once_and_a_rollback_then_lowers_th
     (row,) = site.jobs.live()
     assert (row.kind, row.asked_by) == (FINALIZE, "ann (auto-finalize)")
     await site.store.change(1, lambda old: replace(old, phase=Phase.FINALIZING, job=row.job), fence=None)
-    with pytest.raises(Conflict, match="being finalised"):
+    with pytest.raises(Conflict, match="being finalized"):
         await site.start(ROLLBACK)
     await site.cluster.over(row.job)
     await site.store.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)

@@ -52,7 +52,7 @@ async def test_no_upgrade_opens_when_the_cluster_is_finalised_after_its_plan(ove
     else:
         await site.start(FINALIZE)
     await site.jobs.ask(roll, JobWish.RESUME, deadline=1e12)
-    failed(await site.cluster.over(roll), "job.plan_changed", "finalis")
+    failed(await site.cluster.over(roll), "job.plan_changed", "finaliz")
     assert await site.store.history() == []
 
 
@@ -177,10 +177,10 @@ async def test_operators_are_told_once_when_finalising_by_the_clock_is_refused()
     await site.run(soak="0", waive="quorum", auto_finalize="0")
     await asyncio.sleep(20)
     assert site.events().count("upgrade.finalize_refused") == 1
-    assert "by itself: version_max is 17" in upgrade_status(site.upgrade, None, (), site.series).summary
+    assert "automatically: version_max is 17" in upgrade_status(site.upgrade, None, (), site.series).summary
     site.unfinalizable = None
     await site.until(lambda: site.upgrade.auto_finalize_job, 30)
-    assert "has ended without finalising it" in upgrade_status(site.upgrade, None, (), site.series).summary
+    assert "ended without finalizing it" in upgrade_status(site.upgrade, None, (), site.series).summary
 
 
 def hook_that_stops_its_caller(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[Release]:
@@ -204,7 +204,7 @@ async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch:
     calls = hook_that_stops_its_caller(site, monkeypatch)
     job = await site.start(waive="quorum", method="hook")
     await site.until(lambda: len(calls) > 2 or site.cluster.job(job).over)
-    failed(site.cluster.job(job), "upgrade.rolled_back", "does the hook stop its caller?")
+    failed(site.cluster.job(job), "upgrade.rolled_back", "check whether the hook stops its caller")
 
 
 @virtually

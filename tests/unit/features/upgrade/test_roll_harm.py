@@ -78,7 +78,7 @@ async def once(story: Story, harm: Harm) -> None:
     row = await site.cluster.over(job)
     await asyncio.sleep(AFTERMATH_SECONDS + (PAUSE_SECONDS if harm.what == "pause" else 0))
     if story in {forth, forth_from_the_first_release} and row.state is JobState.FAILED:
-        assert "n2 failed: its daemon ended" in row.error, "only a canary that dies in its soak fails an upgrade"
+        assert "n2 failed: its daemon exited" in row.error, "only a canary that dies in its soak fails an upgrade"
     else:
         assert row.state is (JobState.FAILED if story is back_by_itself else JobState.DONE), row.error
     arrived = row.state is JobState.DONE and row.kind != ROLLBACK

@@ -60,9 +60,9 @@ def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_return
 
 def test_nothing_counts_as_well_that_nobody_has_told() -> None:
     snapshot = seen(None, told(N2, leads=False))
-    assert not_healthy(snapshot) == "no answer from n1"
-    assert not_healthy(snapshot, apart={"n1"}) == "nobody leads control, group 1"
-    assert "not every shard" in not_redundant(snapshot)
+    assert not_healthy(snapshot) == "no response from n1"
+    assert not_healthy(snapshot, apart={"n1"}) == "no leader for control, group 1"
+    assert "some shards have not reported" in not_redundant(snapshot)
 
 
 def test_a_deposed_leader_is_not_believed() -> None:

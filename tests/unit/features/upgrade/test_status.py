@@ -27,13 +27,13 @@ def at(phase: Phase, **changes: Any) -> Upgrade:
 @pytest.mark.parametrize(
     ("upgrade", "job", "waits", "says", "command"),
     [
-        (at(Phase.CANARY), RUNNING, Waits.ITSELF, "tries n3 first", "job watch j7"),
+        (at(Phase.CANARY), RUNNING, Waits.ITSELF, "is testing the canary n3", "job watch j7"),
         (at(Phase.ROLLING), PAUSED, Waits.OPERATOR, "is paused", "resume, or dwctl upgrade rollback"),
-        (at(Phase.ROLLING), None, Waits.OPERATOR, "no job works on it", "resume, or dwctl upgrade rollback"),
+        (at(Phase.ROLLING), None, Waits.OPERATOR, "has no running job", "resume, or dwctl upgrade rollback"),
         (at(Phase.STOPPED, reason="n2 is dead"), None, Waits.OPERATOR, "stopped: n2 is dead", "upgrade rollback"),
         (at(Phase.STOPPED, going_back=True), None, Waits.OPERATOR, "the rollback to 1.0.0", "upgrade resume"),
-        (at(Phase.STOPPED), RUNNING, Waits.ITSELF, "taken up again", "j7"),
-        (at(Phase.UPGRADED), None, Waits.FINALIZING, "is not finalised", "finalize, or dwctl upgrade rollback"),
+        (at(Phase.STOPPED), RUNNING, Waits.ITSELF, "is resuming", "j7"),
+        (at(Phase.UPGRADED), None, Waits.FINALIZING, "is not finalized", "finalize, or dwctl upgrade rollback"),
         (
             at(Phase.UPGRADED, order=UpgradeSpec(target="1.1.0", auto_finalize_seconds=3600)),
             None,
@@ -41,9 +41,9 @@ def at(phase: Phase, **changes: Any) -> Upgrade:
             "will be finalized at 1970-01-01 01:00:00Z",
             "upgrade rollback",
         ),
-        (at(Phase.FINALIZING), None, Waits.OPERATOR, "no job works on it", "upgrade finalize"),
+        (at(Phase.FINALIZING), None, Waits.OPERATOR, "has no running job", "upgrade finalize"),
         (None, PAUSED, Waits.OPERATOR, "j7 (upgrade.roll) is paused", "upgrade resume"),
-        (at(Phase.ROLLED_BACK), None, Waits.NOTHING, "no upgrade is under way", ""),
+        (at(Phase.ROLLED_BACK), None, Waits.NOTHING, "no upgrade is in progress", ""),
     ],
 )
 def test_an_upgrade_says_what_it_waits_for_and_how_to_go_on(
@@ -68,8 +68,8 @@ def test_a_node_that_runs_the_old_release_after_the_last_wave_needs_an_operator(
 def test_the_way_back_closes_only_once_an_irreversible_migration_is_active() -> None:
     table = Description(number=1, name="table", kind=Kind.COMMAND, scopes=(), version=18, checksum="")
     final = replace(table, number=2, irreversible="the old form is dropped")
-    assert describe_rollback(at(Phase.UPGRADED), 17, [table, final]).startswith("open: a rollback brings 1.0.0 back")
-    assert "undoes 1 migration" in describe_rollback(at(Phase.FINALIZED), 18, [table])
+    assert describe_rollback(at(Phase.UPGRADED), 17, [table, final]).startswith("open: a rollback returns to 1.0.0")
+    assert "reverts 1 migration" in describe_rollback(at(Phase.FINALIZED), 18, [table])
     assert describe_rollback(at(Phase.FINALIZING), 18, [table, final]).startswith("closed: migration 2 (table)")
     assert describe_rollback(at(Phase.FINALIZED, source="1.1.0"), 18, [final]).startswith("open")
     assert not describe_rollback(at(Phase.ROLLED_BACK), 17, [])

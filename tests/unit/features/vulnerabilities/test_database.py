@@ -36,7 +36,7 @@ def test_first_format_is_still_read() -> None:
 
 def test_native_library_is_in_doubt_when_an_earlier_release_built_the_database() -> None:
     (doubt,) = consulted(GOLDEN.read_bytes(), Component(name="sqlite", version="1", cpe="sqlite:sqlite")).doubts
-    assert "build it again" in doubt
+    assert "rebuild it" in doubt
 
 
 def test_every_altered_byte_and_every_cut_is_found() -> None:
@@ -63,7 +63,7 @@ def test_old_database_is_in_doubt_and_still_tells_what_it_knows(days: float, dou
 
 def test_native_library_is_in_doubt_unless_nvd_was_asked_about_it() -> None:
     libraries = (Component(name=name, version="1", cpe=f"{name}:{name}") for name in ("sqlite", "zlib"))
-    assert consulted(CONTENT, *libraries).doubts == ("the database was built without NVD, so no entries found for zlib",)
+    assert consulted(CONTENT, *libraries).doubts == ("the database was built without NVD, so it does not cover zlib",)
 
 
 @pytest.mark.parametrize(("name", "key"), [("missing", PUBLIC_KEY), (".", PUBLIC_KEY), (GOLDEN, "")])
@@ -88,7 +88,7 @@ async def test_database_is_as_old_as_its_dump_and_reads_versions_of_yaml_as_text
     await build(dump, tmp_path / "db", key_file=tmp_path / "key", nvd=None, now_unix_ms=EPOCH_MS)
     found = await load_advisories(Offline(path=tmp_path / "db", public_key=key, days_max=14), [KIT], EPOCH_MS)
     assert found.advisories[0].versions == ("1.10",)
-    assert found.doubts == ("the database is stale: it is 365 days old, and 14 are allowed",)
+    assert found.doubts == ("the database is stale: it is 365 days old, and the limit is 14 days",)
 
 
 @pytest.mark.parametrize(

@@ -103,25 +103,25 @@ async def test_scan_is_unknown_when_nvd_misbehaves(
     sources.faults["nvd"] += faults
     found = await scanned(sources, tmp_path / "none", SQLITE, seconds=0.05 if faults == ["silence"] else 60)
     assert found.verdict == "unknown"
-    assert found.doubts[-1].startswith("asking NVD failed")
+    assert found.doubts[-1].startswith("querying NVD failed")
 
 
 @pytest.mark.parametrize(
     ("audit", "said"),
     [
         ("echo 'a.ProxyError: http://ann:hidden@proxy' >&2; exit 1", "ProxyError"),
-        ("exit 0", "it ended with 0"),
-        (f"echo '{UNHARMED}'; kill -9 $$", "it ended with -9"),
+        ("exit 0", "the program exited with status 0"),
+        (f"echo '{UNHARMED}'; kill -9 $$", "the program exited with status -9"),
         ("""echo '{"dependencies": []}'""", "the report does not cover kit"),
         ("""echo '{"dependencies": [{"name": "kit", "skip_reason": "x"}]}'""", "the report does not cover kit"),
-        ("echo '{}'", "its report cannot be read (dependencies: Field required)"),
+        ("echo '{}'", "cannot parse the report (dependencies: Field required)"),
     ],
 )
 async def test_scan_is_unknown_when_pip_audit_misbehaves(
     sources: Sources, tmp_path: Path, audit: str, said: str
 ) -> None:
     found = await scanned(sources, programs(tmp_path, audit), KIT)
-    assert (found.verdict, found.doubts) == ("unknown", (f"asking OSV through pip-audit failed: {said}",))
+    assert (found.verdict, found.doubts) == ("unknown", (f"querying OSV through pip-audit failed: {said}",))
 
 
 async def test_source_at_a_forbidden_address_is_never_called(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -57,7 +57,7 @@ async def test_ignore_ends_by_itself_and_a_bad_file_ignores_nothing(tmp_path: Pa
     assert [await rig.verdict_after(days) for days in (0, 1, 1)] == ["tolerated", "tolerated", "vulnerable"]
     file.write_text("[[ignore")
     assert await rig.verdict_after() == "vulnerable"
-    assert "is not TOML" in rig.watch.latest().doubts[0]
+    assert "is not valid TOML" in rig.watch.latest().doubts[0]
 
 
 async def test_clean_scan_becomes_unknown_when_the_worker_stops(tmp_path: Path) -> None:

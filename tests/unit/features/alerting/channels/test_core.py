@@ -146,11 +146,11 @@ def test_cut_splits_neither_a_character_nor_an_escape() -> None:
 )
 def test_wait_that_the_vendor_asks_for_is_kept_within_bounds(header: str, body: bytes, seconds: float) -> None:
     outcome = outcome_of(REQUEST, Answer(status=429, retry_after=header, body=body), URL, EPOCH_MS)
-    assert outcome == Retry(reason="it answered 429", after_seconds=seconds)
+    assert outcome == Retry(reason="the server returned 429", after_seconds=seconds)
 
 
 def test_refusal_quotes_the_vendor_without_secrets_or_control_characters() -> None:
     answer = Answer(status=404, body=b"no\n\x1b[31m token SECRET")
     outcome = outcome_of(REQUEST, answer, URL, EPOCH_MS)
     assert isinstance(outcome, Refused)
-    assert outcome.reason == "it answered 404: no \\x1b[31m token [redacted]"
+    assert outcome.reason == "the server returned 404: no \\x1b[31m token [redacted]"

@@ -86,10 +86,10 @@ async def test_wrong_password_is_refused(server: MailServer) -> None:
 
 async def test_4xx_passes_and_5xx_does_not(server: MailServer) -> None:
     server.answers = ["451 try later", f"554 no, {server.key}"]
-    assert await send(server, DOWN) == Retry(reason="it answered 451: try later")
+    assert await send(server, DOWN) == Retry(reason="the server returned 451: try later")
     outcome = await send(server, DOWN)
     assert isinstance(outcome, Refused)
-    assert outcome.reason == "it answered 554: no, [redacted]"
+    assert outcome.reason == "the server returned 554: no, [redacted]"
 
 
 @pytest.mark.parametrize(

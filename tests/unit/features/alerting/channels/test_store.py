@@ -42,7 +42,7 @@ async def test_channel_is_kept_sealed_sent_through_replaced_and_removed(
         assert isinstance(await sender.send("webhook", DOWN), Refused)
         with pytest.raises(AlreadyExists):
             await store.add(channel, secrets, replace=False)
-        with pytest.raises(InvalidArgument, match="no room"):
+        with pytest.raises(InvalidArgument, match="cannot add another channel"):
             await store.add(replace(channel, name="second"), secrets, replace=False)
         await store.add(channel, secrets, replace=True)
         await until(lambda: store.open_known("webhook") == (channel, secrets))
@@ -69,6 +69,6 @@ async def test_heartbeat_is_pinged_only_while_the_node_watches(node: ObjectNode)
         assert genie.calls == []
         watching = True
         broken.revoke()
-        with pytest.raises(Unavailable, match="channel a was not pinged: it answered 401"):
+        with pytest.raises(Unavailable, match="ping failed for channel a: the server returned 401"):
             await worker.work()
     assert genie.pings == ["dwd lab"]

@@ -54,7 +54,8 @@ def vendor(request: pytest.FixtureRequest) -> Iterator[Vendor]:
 async def test_every_action_fits_the_vendors_schema(vendor: Vendor) -> None:
     outcomes = [await send(vendor, one) for one in (DOWN, ACKNOWLEDGED, RESOLVED, REPORT)]
     assert (outcomes, vendor.invalid) == ([Delivered()] * 4, [])
-    for words in ("Node n2 is down", "dwctl why n2", "silent for 9 s", "docs/alerts.md"):
+    runbook = "docs/alerts.md" if isinstance(vendor, Hook) else "dwctl help alerts.md"
+    for words in ("Node n2 is down", "dwctl why n2", "silent for 9 s", runbook):
         assert words in json.dumps(vendor.taken[0])
     assert PDF.name in json.dumps(vendor.taken[3])
 
@@ -74,10 +75,10 @@ async def test_storm_is_one_message_that_counts_its_alerts(vendor: Vendor) -> No
 @pytest.mark.parametrize(
     ("fault", "outcome"),
     [
-        (Fault.TOO_MANY, Retry(reason="it answered 429", after_seconds=RETRY_AFTER_SECONDS)),
-        (Fault.SERVER_ERROR, Retry(reason="it answered 500")),
-        (Fault.ENDLESS_ERROR, Retry(reason="it answered 500")),
-        (Fault.GARBAGE, Retry(reason="the server's response is malformed")),
+        (Fault.TOO_MANY, Retry(reason="the server returned 429", after_seconds=RETRY_AFTER_SECONDS)),
+        (Fault.SERVER_ERROR, Retry(reason="the server returned 500")),
+        (Fault.ENDLESS_ERROR, Retry(reason="the server returned 500")),
+        (Fault.GARBAGE, Retry(reason="the response is invalid")),
     ],
 )
 async def test_passing_fault_asks_for_another_attempt(vendor: Vendor, fault: Fault, outcome: Retry) -> None:
@@ -213,7 +214,7 @@ async def test_trial_fails_when_only_the_heartbeat_is_refused() -> None:
         channel, secrets = channel_to(vendor, genie=OpsGenieOptions(heartbeat="dwd"))
         outcome = await try_channel(channel, secrets, DOWN, leave_open=False, clock=ManualClock())
     assert isinstance(outcome, Refused)
-    assert "the heartbeat was not pinged: it answered 404" in outcome.reason
+    assert "the heartbeat ping failed: the server returned 404" in outcome.reason
 
 
 async def test_confirmation_counts_when_it_arrives_in_pieces(vendor: Vendor) -> None:

@@ -290,7 +290,7 @@ async def test_leader_alerts_by_itself_while_control_cannot_be_written(cluster: 
     await sleep(120)
     assert pager.actions == chat.actions == ["trigger"]
     (alert,) = (await leader.service.snapshot()).alerts
-    assert "n2 leads control, but cannot write to it: no leader has room" in alert.explanation
+    assert "n2 is the control group leader, but cannot write to the group: no leader has room" in alert.explanation
     cluster.hook = working
     await sleep(70)
     assert pager.actions == chat.actions == ["trigger", "resolve"]

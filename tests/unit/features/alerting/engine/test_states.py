@@ -38,7 +38,7 @@ async def test_alert_goes_through_all_states_and_into_the_history(cluster: Alert
     assert cluster.receivers["pager"].actions == ["trigger", "acknowledge", "resolve"]
     assert (trigger.title, trigger.command, acknowledgement.by) == ("Node n9 is down", "look n9", "ann")
     fired, acknowledged, resolved = cluster.events()
-    assert (fired.text, fired.about) == ("Alert a1 fires: Node n9 is down", ("alert/a1", "node/n9"))
+    assert (fired.text, fired.about) == ("Alert a1 is firing: Node n9 is down", ("alert/a1", "node/n9"))
     assert (acknowledged.cause, resolved.cause, resolved.kind) == (fired.event, fired.event, "alert.resolved")
     times = ResponseTimes()
     times.add(await cluster.service.find(await cluster.service.snapshot(), "a1"))
@@ -74,7 +74,9 @@ async def test_nothing_is_sent_twice_or_early_when_a_condition_flaps(cluster: Al
 @story
 async def test_a_rule_is_listed_as_not_judged_by_a_node_that_has_not_evaluated_it(cluster: AlertCluster) -> None:
     await sleep(SETTLED)
-    for node, expected in zip(cluster.nodes, ("", "the control group leader has not reported a result yet"), strict=False):
+    for node, expected in zip(
+        cluster.nodes, ("", "the control group leader has not reported a result yet"), strict=False
+    ):
         context = SimpleNamespace(
             host=SimpleNamespace(leader_node=lambda _: None), components={alert_service: node.service}
         )
@@ -152,7 +154,7 @@ async def test_rule_is_tuned_disabled_and_reset(cluster: AlertCluster) -> None:
     await tune(RuleOverride(rule="Disk", disabled=True))
     await sleep(SETTLED)
     assert (await states_of(cluster), cluster.receivers["chat"].actions) == ([], ["trigger", "resolve"])
-    with pytest.raises(DwError, match="Node takes no threshold"):
+    with pytest.raises(DwError, match="Node has no threshold"):
         await tune(RuleOverride(rule="Node", threshold=1))
     await tune(RuleOverride(rule="Disk"), reset=True)
     assert (await cluster.stored()).tunings == {}
@@ -178,7 +180,7 @@ async def test_why_says_what_each_alert_waits_for(cluster: AlertCluster) -> None
     node, disk = (explained(snapshot, alert) for alert in snapshot.alerts)
     assert (node.standing, node.subjects) == ("critical, firing: Node n9 is down", ("alert/a1", "node/n9"))
     assert [reason.next for reason in node.reasons] == ["look n9", "dwctl alert ack a1"]
-    assert disk.reasons[-1].waits_for == "the end of alert a1"
+    assert disk.reasons[-1].waits_for == "alert a1 to end"
 
 
 @story

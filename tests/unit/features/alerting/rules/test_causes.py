@@ -260,7 +260,7 @@ async def test_day_is_named_while_a_device_fills_at_a_steady_pace(
             await device.check()
             await alerts.record(HOUR, 1, lambda: None)
         alert = await alerts.fires("DeviceFullSoon", lambda: None)
-        assert "It is full on 2023-11-22, in 6 days." in alert.explanation
+        assert "Expected to be full on 2023-11-22, in 6 days." in alert.explanation
         free = 900 * GIB
         await device.check()
         await alerts.resolves("DeviceFullSoon", lambda: None, more_seconds=3 * HOUR)
@@ -279,7 +279,7 @@ async def test_traffic_is_unusual_while_a_client_runs_wild_after_four_quiet_week
     await alerts.is_quiet("TrafficUnusual")
     await alerts.record(MINUTE, 60, lambda: serve(1_200))
     alert = await alerts.fires("TrafficUnusual", lambda: serve(400))
-    assert alert.explanation.startswith("Expected at this time: 0/s. Seen: "), alert.explanation
+    assert alert.explanation.startswith("Expected at this time: 0/s. Observed: "), alert.explanation
     await alerts.resolves("TrafficUnusual", lambda: serve(1), more_seconds=HOUR)
 
 
@@ -289,7 +289,7 @@ async def test_commits_are_unusual_while_they_take_ten_times_as_long_as_on_other
     await alerts.record(15 * MINUTE, 4 * DAY // (15 * MINUTE), lambda: raft.COMMIT_SECONDS.record(0.01))
     await alerts.is_quiet("CommitsUnusuallySlow")
     alert = await alerts.fires("CommitsUnusuallySlow", lambda: raft.COMMIT_SECONDS.record(0.1))
-    assert alert.explanation.startswith("Expected at this time: 10 ms. Seen: "), alert.explanation
+    assert alert.explanation.startswith("Expected at this time: 10 ms. Observed: "), alert.explanation
     await alerts.resolves("CommitsUnusuallySlow", lambda: raft.COMMIT_SECONDS.record(0.01), more_seconds=15 * MINUTE)
 
 
@@ -299,7 +299,7 @@ async def test_certificate_alarms_ever_louder_until_it_is_renewed(alerts: Bench,
     world.clock.advance(68 * DAY)
     await alerts.is_quiet("CertificateEnding")
     world.clock.advance(2 * DAY)
-    assert (await alerts.fires("CertificateEnding")).explanation == "Time left: 20 days; the limit is 21 days."
+    assert (await alerts.fires("CertificateEnding")).explanation == "Expires in 20 days; the limit is 21 days."
     await alerts.is_quiet("CertificateAboutToEnd")
     world.clock.advance(14 * DAY)
     await alerts.fires("CertificateAboutToEnd")

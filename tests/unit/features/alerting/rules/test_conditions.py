@@ -149,7 +149,7 @@ async def test_rate_is_explained_with_its_window_and_its_tuned_limit(watched: Wa
     watched.history.add("dwd.gateway.shed", 12, on="n2")
     assert not (await watched.judge("RequestsShed")).instances
     (instance,) = (await watched.judge(RULE["RequestsShed"].with_threshold(10))).instances
-    assert instance.explanation == "It shed 12 requests in the last 5 min; the limit is 10."
+    assert instance.explanation == "The node shed 12 requests in the last 5 min; the limit is 10."
 
 
 def fill(watched: Watched, *, hours: int, left_gib: int, gib_a_day: int) -> None:
@@ -162,7 +162,10 @@ async def test_forecast_names_the_day_when_a_device_is_full(watched: Watched) ->
     fill(watched, hours=48, left_gib=500, gib_a_day=100)
     (instance,) = (await watched.judge("DeviceFullSoon")).instances
     assert instance.value == pytest.approx(5 * DAY)
-    assert instance.explanation == "500 GiB left, decreasing by 100 GiB per day. Expected to be full on 2023-11-19, in 5 days."
+    assert (
+        instance.explanation
+        == "500 GiB left, decreasing by 100 GiB per day. Expected to be full on 2023-11-19, in 5 days."
+    )
 
 
 @pytest.mark.parametrize(("hours", "gib_a_day", "verdict"), [(23, 999, UNKNOWN), (48, 30, CLEAR), (48, -9, CLEAR)])
@@ -204,7 +207,8 @@ async def test_anomaly_says_what_was_expected_what_was_seen_and_how_unusual_it_i
     watched.history.add("dwd.gateway.requests", 0)
     (instance,) = (await watched.judge("TrafficUnusual")).instances
     assert instance.explanation == (
-        "Expected at this time: 50/s. Observed: 0/s. The difference is 10.0 times the typical deviation of 672 samples; the limit is 6."
+        "Expected at this time: 50/s. Observed: 0/s. "
+        "The difference is 10.0 times the typical deviation of 672 samples; the limit is 6."
     )
     watched.kill("n3")
     assert (await watched.judge("TrafficUnusual")).verdict(()) is UNKNOWN

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from string import Formatter
 
+from dwctl import manual
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.rules.table import all_rules
 from dwd.features.metrics.catalogue import declared, reads
@@ -37,7 +38,8 @@ def faults(rule: Rule) -> Iterator[str]:
     for one in rule.inhibits:
         if not {*one.equal} <= {*rule.condition.labels} & {*RULE[one.rule].condition.labels}:
             yield f"it does not share {one.equal} with {one.rule}"
-    if not (ROOT / rule.runbook).is_file():
+    page, _, section = rule.runbook.partition("#")
+    if not (ROOT / page).is_file() or (section and section not in manual.sections(page.removeprefix("docs/"))):
         yield f"there is no {rule.runbook}"
 
 

@@ -198,7 +198,7 @@ async def test_overflow_is_counted_in_its_place_and_the_count_survives_a_restart
         for one in acts(10):
             recorder.note(one)
             await asyncio.sleep(0.3)
-        with pytest.raises(Unavailable, match="spool of this node is full"):
+        with pytest.raises(Unavailable, match="this node's spool is full"):
             await recorder.record(act())
         assert recorder.status().lost == 7
     world.quorum = True
@@ -206,10 +206,10 @@ async def test_overflow_is_counted_in_its_place_and_the_count_survives_a_restart
         await recorder.record(act(99))
     *kept, gap, last = world.acts()
     assert (kept, last) == (acts(3), act(99))
-    assert (gap.action, gap.detail) == (LOST_ACTION, "7 acts were lost: the node's spool was full")
+    assert (gap.action, gap.detail) == (LOST_ACTION, "7 events were lost: the node's spool was full")
 
 
-@pytest.mark.parametrize(("at", "told"), [(-1, "2 acts"), (6, "")])
+@pytest.mark.parametrize(("at", "told"), [(-1, "2 events"), (6, "")])
 @virtually
 async def test_damaged_spool_file_is_told_and_holds_nothing_up(world: World, at: int, told: str) -> None:
     world.quorum = False

@@ -40,7 +40,7 @@ async def test_new_key_verifies_the_whole_trail_and_the_former_signs_no_later_ro
             verify([data], stolen.public)
         assert other.reader.tag_secret() == stolen.tag_secret
         voter.sql("UPDATE roots SET signature = ? WHERE number = 2", stolen.private.sign(roots[1].message))
-        with pytest.raises(Corrupt, match="root 2 does not bear"):
+        with pytest.raises(Corrupt, match="root 2 has an invalid signature"):
             await other.reader.roots(1, 9)
 
 

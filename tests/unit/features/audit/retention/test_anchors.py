@@ -76,7 +76,7 @@ async def test_remote_holds_locked_roots_that_no_delete_marker_hides(
             AnchorRow(kind=AnchorKind.REMOTE, place="r/far/a"),
         )
         await kept.write("ann")
-        with pytest.raises(InvalidArgument, match="cannot lock"):
+        with pytest.raises(InvalidArgument, match="does not support object lock"):
             await kept.anchors.add("far", row)
         await objects.set_versioning(ALICE, "far", Versioning.ENABLED, deadline=soon())
         await objects.set_document(ALICE, "far", OBJECT_LOCK, b"enabled", deadline=soon())
@@ -95,7 +95,7 @@ async def test_remote_holds_locked_roots_that_no_delete_marker_hides(
         renamed["far"] = "gone"
         await kept.set(RETENTION_YEARS, "11")
         await kept.anchors.work()
-        assert "not extended to 11 years" in (await kept.anchors.rows())[0].value.error
+        assert "not been extended to 11 years" in (await kept.anchors.rows())[0].value.error
         await server.close()
 
 
@@ -128,7 +128,7 @@ async def test_region_follows_the_trail_and_refuses_a_rewritten_one(tmp_path: Pa
         for user in ("ann", "mallory", "eve", "dan"):
             await rewritten.write(user)
         await rewritten.anchors.work()
-        assert "does not continue root 3" in (await kept.anchors.rows())[0].value.error
+        assert "does not extend root 3" in (await kept.anchors.rows())[0].value.error
         assert await held(rewritten) == true
 
 
@@ -141,11 +141,11 @@ async def test_time_stamp_is_checked_kept_and_valid_for_openssl(kept: Kept, tmp_
         (authority.directory / "kept").write_bytes(await kept.archive.read(entry))
         assert b"OK" in authority.openssl(f"ts -verify -digest {digest.hex()} -in kept -CAfile root.pem")
         stranger = Authority(tmp_path / "stranger").certificate.read_bytes()
-        with pytest.raises(Corrupt, match="not valid"):
+        with pytest.raises(Corrupt, match="invalid timestamp"):
             await kept.anchors.add("other", replace(row, authority=stranger))
         for answer in (authority.last, b"", b"\x30\x05\x30\x03\x02\x01\x02", bytes(1 << 17)):
             authority.canned = answer
-            with pytest.raises(Corrupt, match="not valid"):  # replayed, empty, a refusal, endless
+            with pytest.raises(Corrupt, match="invalid timestamp"):  # replayed, empty, a refusal, endless
                 await kept.anchors.add("other", row)
     assert [one.name for one in await kept.anchors.rows()] == ["tsa"]
 
@@ -194,7 +194,7 @@ async def test_silent_anchor_holds_up_no_other_and_one_that_lost_a_root_says_so(
         working = tasks.create_task(kept.anchors.work())
         assert [await taken.get() for _ in range(3)] == ["a", "b", "b"]
         working.cancel()
-    with pytest.raises(Corrupt, match="does not hold it"):
+    with pytest.raises(Corrupt, match="no longer has it"):
         await held(kept)
 
 
@@ -211,7 +211,7 @@ async def test_anchor_alarms_while_it_lacks_a_root_for_hours(alerts: Bench, kept
         await kept.anchors.work()
         kept.clock.advance(4 * 3_600)
         await alerts.fires("AuditAnchorBehind")
-        assert "not valid" in kept.anchors.known()[0].value.error
+        assert "invalid timestamp" in kept.anchors.known()[0].value.error
         authority.canned = None
         await kept.anchors.work()
         await alerts.resolves("AuditAnchorBehind")

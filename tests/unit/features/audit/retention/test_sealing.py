@@ -157,7 +157,7 @@ async def test_nothing_is_trimmed_that_was_sealed_from_an_edited_replica(kept: K
     for at, record in enumerate(kept.trail.records[:3]):
         previous = kept.trail.records[at - 1].hash if at else record.previous
         kept.trail.records[at] = chained(record.sequence, record.stamp, record.node, previous, encode_event(act()))
-    with pytest.raises(Corrupt, match="not those of root 1"):
+    with pytest.raises(Corrupt, match="do not match root 1"):
         await kept.settle(91)
     assert (await kept.trail.head()).first == 1
 
@@ -174,7 +174,7 @@ async def test_lost_segment_is_an_error_unless_it_is_the_oldest_and_past_its_ret
 
     monkeypatch.setattr(kept.archive, "_is_own", is_left)
     for reading in (exported(kept.history), found(kept, Query(), 9), found(kept, Query(newest_first=True), 9)):
-        with pytest.raises(Corrupt, match="no sealed segment"):
+        with pytest.raises(Corrupt, match="no archived segment"):
             await reading
     if not lost:
         kept.clock.advance(2_200 * 86_400)
@@ -193,7 +193,7 @@ async def test_sealing_and_trimming_go_on_and_tell_when_a_recovery_has_lost_seal
     kept.recoveries = 1
     await kept.settle()
     told = [one.detail for one in kept.trail.acts if one.action == archiver.RECONCILE_ACTION]
-    assert [f"sealed records {left + 1} to" in detail for detail in told] == [True] * (left < 10)
+    assert [f"archived records {left + 1} to" in detail for detail in told] == [True] * (left < 10)
     before, count = await exported(kept.history), len(kept.trail.records)
     await kept.settle(91)
     assert (await kept.trail.head()).first == count + 1

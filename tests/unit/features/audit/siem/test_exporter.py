@@ -96,7 +96,7 @@ async def test_nothing_is_lost_when_a_sink_is_down_for_a_day(alerts: Bench, rig:
             rig.note(BATCH_RECORDS // 2)
             rig.clock.advance(6 * 3_600)
             cursor = await rig.turn()
-        assert (cursor.next, cursor.failure) == (4, "it answered 403: the token is invalid")
+        assert (cursor.next, cursor.failure) == (4, "the server returned 403: the token is invalid")
         await alerts.fires("SiemBehind")
         splunk.revoked = False
         rig.change_leader()
@@ -120,7 +120,7 @@ async def test_event_that_a_sink_objects_to_is_sent_shortened(rig: Rig, kind: st
     assert set(numbers(vendor)) == set(range(1, 9))
     (short,) = (one for one in vendor.taken if one["event"]["sequence"] == 5)
     assert short["event"]["hash"] == rig.trail.records[4].hash.hex()
-    assert sum("refused the whole" in one["dwd"].get("detail", "") for one in vendor.taken) == 1
+    assert sum("rejected the full" in one["dwd"].get("detail", "") for one in vendor.taken) == 1
 
 
 async def test_each_event_arrives_once_when_elastic_takes_half(rig: Rig) -> None:

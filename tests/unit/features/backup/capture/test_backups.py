@@ -161,7 +161,7 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 
 @pytest.mark.slow
 async def test_later_runs_copy_only_what_is_new_and_holds_go_with_their_policy(scene: Scene) -> None:
-    assert "no backup yet" in (await scene.set(schedule="daily", keep_daily=7)).alarms[0]
+    assert "no backup exists yet" in (await scene.set(schedule="daily", keep_daily=7)).alarms[0]
     await scene.run()
     first, written = await scene.holds(), scene.files("packs") + scene.files("pages")
     await scene.run()
@@ -274,7 +274,7 @@ async def test_gap_is_recorded_and_a_base_taken_when_the_hold_breaks(scene: Scen
     await scene.archived()
     assert await scene.saved() == scene.held
     assert [kept.value.since < lost async for kept in gaps(scene.parts, "r").each()] == [True]
-    with pytest.raises(NotFound, match="cannot be restored"):
+    with pytest.raises(NotFound, match="cannot restore to that time"):
         await scene.saved(lost)
 
 
@@ -380,7 +380,7 @@ async def test_cut_waits_for_a_shard_whose_clock_is_behind() -> None:
     parts: Any = SimpleNamespace(meta=SimpleNamespace(shard=shard), clock=CLOCK, deadline=soon)
     acknowledged = (await shard(1)).stamp
     assert acknowledged <= await holds.Hold(parts, "h", (GroupId(1), GroupId(2))).cut() <= min(last.values())
-    with pytest.raises(Unavailable, match="apart"):
+    with pytest.raises(Unavailable, match="clocks differ"):
         await holds.Hold(parts, "h", (GroupId(1), GroupId(100_000))).cut()
 
 

@@ -186,7 +186,7 @@ async def test_schedules_outlive_a_wrong_clock_and_an_unknown_zone(keep: Keep) -
     await until(lambda: keep.parts.meta.view.has_records("schedule"))
     await Scheduler(keep.parts).work()
     found = {kept.name: kept.value async for kept in records.each()}
-    assert "no time zone" in found["a"].trouble
+    assert "unknown time zone" in found["a"].trouble
     assert found["b"].due_unix_ms < far
 
 
@@ -206,7 +206,7 @@ async def test_a_newest_backup_that_lacks_bytes_is_not_successful(keep: Keep, mo
     with monkeypatch.context() as patch:
         patch.setattr(Copier, "_read", unreadable)
         await keep.node.run("backup.run", policy="p")
-    assert "b1 lacks the bytes of 1 " in await keep.failed("backup.verify")
+    assert "b1 is missing the data of 1 " in await keep.failed("backup.verify")
     await keep.back_up()
     await keep.done("backup.verify", repo="r")
 

@@ -207,7 +207,7 @@ async def test_full_target_can_be_taken_over(keep: Keep, monkeypatch: pytest.Mon
 async def test_run_alarms_and_writes_nothing_when_the_target_is_not_mounted(keep: Keep) -> None:
     aside = keep.directory.rename(keep.directory.with_name("aside"))
     keep.directory.mkdir()
-    assert "no repository here" in (await keep.node.run("backup.run", policy="p")).error
+    assert "no repository found at this location" in (await keep.node.run("backup.run", policy="p")).error
     assert ((await alarms(keep))[1], list(keep.directory.iterdir())) == (True, [])
     aside.replace(keep.directory)
     await keep.back_up("a")

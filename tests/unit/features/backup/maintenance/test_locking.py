@@ -54,7 +54,7 @@ async def test_target_holds_just_the_files_of_held_backups_when_the_runner_is_ki
         await keep.back_up(key)
     held, first, second = give_object_lock(monkeypatch), await needed(keep, "b1"), await needed(keep, "b2")
     kills = kill_at_each_change(monkeypatch, keep.node, "backup.lock")
-    assert "target holds" in await hold(keep, "b1", reason="case 7")
+    assert "target has a legal hold on" in await hold(keep, "b1", reason="case 7")
     assert len(kills) > 10
     assert held == first
     await hold(keep, "b2", reason="case 8")

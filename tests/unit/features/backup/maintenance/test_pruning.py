@@ -60,8 +60,8 @@ async def test_promises_hold_when_a_prune_dies_after_each_change(keep: Keep, mon
     assert len(seen) >= 10
     assert await keep.restorable() == [stamps[0], *stamps[4:]]
     assert list(await written(keep.parts, "r")) == [1, 3]
-    assert "no backup needs 1 more of 8 B" in await keep.done("backup.verify", repo="r", depth="content")
-    with pytest.raises(NotFound, match="without later changes"):
+    assert "unreferenced files: 1 (8 B)" in await keep.done("backup.verify", repo="r", depth="content")
+    with pytest.raises(NotFound, match=r"changes after backup .* were pruned"):
         await (await keep.reader()).view_at(stamps[1])
     assert {await keep.ship("b"), await keep.back_up("c")} <= set(await keep.restorable())
 
@@ -80,7 +80,7 @@ async def test_late_deletions_harm_nothing_when_a_run_needs_the_same_data(
 
     with monkeypatch.context() as patch:
         patch.setattr(DirectoryTarget, "delete", locked)
-        assert "the target keeps" in await keep.done("backup.prune", repo="r", forget="b1")
+        assert "the target refused to delete" in await keep.done("backup.prune", repo="r", forget="b1")
     stamp = await keep.back_up()
     assert {"packs", "pages", "trees", "control"} <= {path.partition("/")[0] for path in late}
     for path in late:
@@ -109,7 +109,7 @@ async def test_a_prune_waits_for_a_run_and_heeds_a_hold_set_meanwhile(
         run = group.create_task(keep.back_up("a"))
         await until(reached.is_set)
         group.create_task(keep.done("backup.prune", repo="r"))
-        await until(lambda: any("uses repository" in row.blocker for row in keep.parts.jobs.live()))
+        await until(lambda: any("is in use by job" in row.blocker for row in keep.parts.jobs.live()))
         await keep.call("HoldBackup", backup="b1", reason="case 7")
         go.set()
     assert await keep.restorable() == [stamps[0], stamps[2], run.result()]
@@ -120,7 +120,7 @@ async def test_a_prune_waits_for_a_run_and_heeds_a_hold_set_meanwhile(
 
 async def test_a_shipment_is_repeated_when_its_claim_lapsed(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(repo_lock, "VISIT_MS", -60_000)
-    with pytest.raises(Busy, match="pruned meanwhile"):
+    with pytest.raises(Busy, match="pruned in the meantime"):
         async with repo_lock.repo_lease(keep.parts, "r", "archiver"):
             await keep.done("backup.prune", repo="r")
 

@@ -23,7 +23,7 @@ from tests.unit.features.backup.maintenance.conftest import Keep
 async def test_a_repository_is_attached_again_with_its_escrow(keep: Keep) -> None:
     stamp, escrow, location = await keep.back_up("a"), new_identity(), str(keep.directory)
     await keep.call("ChangeRecipients", add_escrows=[escrow.recipient], remove=[keep.identity.recipient])
-    with pytest.raises(AlreadyExists, match="this is repository r"):
+    with pytest.raises(AlreadyExists, match="already registered as r"):
         await keep.call("AddRepository", "twice", location=location + "/", identity=escrow.text())
     with pytest.raises(Conflict, match="policy p"):
         await keep.call("RemoveRepository")

@@ -96,7 +96,7 @@ async def test_shard_refuses_a_repair_that_would_change_the_lock(site: Site, mon
         "repair",
         lambda self, item: repair(self, replace(item, content=replace(item.content, lock=Lock()))),
     )
-    assert "refused the repair" in (await site.node.ended(await site.start())).error
+    assert "rejected the repair" in (await site.node.ended(await site.start())).error
     assert await site.rows() == rows
 
 
@@ -200,7 +200,7 @@ async def test_restore_needs_fresh_when_its_tracker_was_past_a_limit(
         monkeypatch.setattr(attempts, limit, allowed)
         await attempts.AttemptSweeper(site.parts).work()
         assert await noted(site, job) == allowed
-    with pytest.raises(SafetyRefused, match="no longer known"):
+    with pytest.raises(SafetyRefused, match="no longer tracked"):
         await site.start()
     await site.restore(fresh="true")
     assert (await site.get("k"), site.meta.view.has_records(attempts.KIND)) == (b"saved", False)
@@ -239,7 +239,7 @@ async def test_rollback_ends_the_attempts_and_is_refused_for_a_trail_that_1_1_ca
     await site.parts.records(VAULT_KIND, ArchiveState).put("state", ArchiveState(branches=(Branch(name="b", first=1),)))
     former = (FormerKey(public=bytes(32), retired_ms=1),)
     await site.parts.records(KEY_KIND, BootstrapState).put("current", BootstrapState(node=1, at_ms=1, former=former))
-    with pytest.raises(SafetyRefused, match=r"rotated key.*new folder"):
+    with pytest.raises(SafetyRefused, match=r"rotated key.*new directory"):
         await way_back.way_back(18)
 
 

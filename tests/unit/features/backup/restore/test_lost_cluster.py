@@ -220,7 +220,7 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
     take_over = await new.node.run("backup.take_over", repo=ORIGIN)
 
     assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
-    assert "older copy" in restore.result
+    assert "outdated copy" in restore.result
     scan = RepoScan(await open_named(new.parts, "vault"))
     await scan.take({})
     assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
@@ -264,7 +264,7 @@ async def test_backup_of_an_earlier_release_is_restored_and_says_what_it_lacks(
 
     monkeypatch.setattr(tree_builder, "to_json", earlier_form)
     await lost.back_up()
-    assert "holds no alert channels" in (await new.node.ended(await restored(new))).result
+    assert "contains no alert channels" in (await new.node.ended(await restored(new))).result
     assert await new.get("k") == b"1"
 
 
@@ -340,7 +340,7 @@ async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Sit
 
     async with fresh.halted_restore() as job:
         assert "restore objects" in progress.why_not_ready(parts)
-        with pytest.raises(Conflict, match="not complete"):
+        with pytest.raises(Conflict, match="not fully restored"):
             await fresh.node.start("backup.take_over", repo="vault")
     await fresh.proof(job)
 

@@ -57,7 +57,7 @@ async def test_all_else_is_saved_and_the_loss_named_when_a_block_is_unreadable(s
     await site.put("good", LARGE)
     await archiving(site)
     assert "'bad'" in (await status(site, lambda one: one.alarms and one.rpo_seconds)).alarms[0]
-    assert "DO NOT COME BACK: 1" in await fresh.plan()
+    assert "CANNOT BE RESTORED: 1" in await fresh.plan()
     assert "1 unreadable versions, such as photos/'bad'" in (await site.node.run("backup.run", policy="all")).error
     async with fresh.halted_restore() as job:
         with pytest.raises(Unavailable):
@@ -103,7 +103,7 @@ async def test_idle_time_is_restored_and_a_full_backup_leaves_no_gap(site: Site)
     await archiving(site)
     await later()
     assert (await site.restore(at=time_of(stamp_of(CLOCK.unix_ms())))).proven == 1
-    with pytest.raises(NotFound, match="cannot be restored"):
+    with pytest.raises(NotFound, match="cannot restore to that time"):
         await site.plan(at="2099-01-01T00:00:00Z")
     assert not (await site.node.run("backup.run", policy="all", full="true")).error
     assert not await (await Sources(site.parts).reader("vault")).gaps()

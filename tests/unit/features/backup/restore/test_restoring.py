@@ -95,7 +95,7 @@ async def test_every_kind_of_version_comes_back_exactly_in_another_cluster(
     writes = fresh.shelf.writes
     assert (await fresh.restore(overwrite="true"), fresh.shelf.writes) == (proof, writes)
     assert files(tmp_path / "vault") == before
-    with pytest.raises(InvalidArgument, match="customer's key"):
+    with pytest.raises(InvalidArgument, match="customer-provided key"):
         await fresh.plan(bucket="photos", to_bucket="other")
 
 
@@ -134,7 +134,7 @@ async def test_restored_objects_lie_beside_the_originals_and_reach_the_next_back
     await site.delete("a/gone")
     await site.objects.create_bucket(OWNER, "flat", deadline=soon())
     await site.back_up()
-    with pytest.raises(InvalidArgument, match="needs versioning"):
+    with pytest.raises(InvalidArgument, match="requires versioning"):
         await site.plan(bucket="photos", to_bucket="flat")
 
     assert (await site.restore(bucket="photos", to_bucket="flat", prefix_map="a/=z/", versions="latest")).proven == 2
@@ -162,7 +162,7 @@ async def test_overwriting_spares_what_clients_do_meanwhile(site: Site, versione
     assert await site.get("changed") == b"newer"
     await site.delete("deleted")
     await site.delete("deleted meanwhile")
-    assert ("LOST FOR GOOD: 2" in await site.plan(overwrite="true")) != versioned
+    assert ("PERMANENTLY LOST: 2" in await site.plan(overwrite="true")) != versioned
 
     async with site.halted_restore(overwrite="true") as job:
         await site.put("written meanwhile", b"client")
@@ -207,7 +207,7 @@ async def test_proof_fails_and_names_the_key_when_devices_hold_other_bytes(site:
     await site.back_up()
     async with fresh.halted_restore() as job:
         fresh.shelf.held = dict.fromkeys(fresh.shelf.held, bytes(len(BLOCK)))
-    assert "photos/'cat' has other bytes" in (await fresh.node.ended(job)).error
+    assert "photos/'cat' has data that differs" in (await fresh.node.ended(job)).error
 
 
 class Killed(Exception):

@@ -94,7 +94,7 @@ async def test_lock_holds_when_its_version_is_not_placed_yet(site: Site, fresh: 
         await delete_all()
         job = await fresh.start()
     assert ((await fresh.proof(job)).spared, await fresh.get("k", version=held)) == (2, b"1")
-    assert "LOCKED in the backup, but deleted meanwhile: 1" in (await fresh.node.ended(job)).result
+    assert "LOCKED in the backup but were deleted during the restore: 1" in (await fresh.node.ended(job)).result
 
 
 async def test_hold_on_a_class_holds_when_its_version_is_not_placed_yet(site: Site, fresh: Site) -> None:
@@ -164,7 +164,7 @@ async def test_status_names_a_failed_restore_until_it_is_given_up(site: Site, fr
     await site.put("k", b"1", headers=HELD)
     await site.back_up()
     await fail_restore(fresh)
-    assert "ended unfinished" in "".join(status_lines(fresh.parts))
+    assert "did not finish" in "".join(status_lines(fresh.parts))
     await fresh.restore(versions="none")
     assert not list(status_lines(fresh.parts))
     await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
@@ -284,7 +284,7 @@ async def test_restore_is_given_up_when_its_backup_cannot_be_read(
     for other in ({}, {"versions": "none", "accounts": "true"}, {"versions": "none", "bucket": "other"}):
         with pytest.raises(DwError):
             await fresh.plan(**other)
-    assert "given up" in (await fresh.node.ended(await fresh.start(versions="none"))).result
+    assert "abandoned" in (await fresh.node.ended(await fresh.start(versions="none"))).result
     assert not list(status_lines(fresh.parts))
     await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
     with pytest.raises(DwError):
@@ -375,5 +375,5 @@ async def test_deletions_are_refused_when_the_repository_is_detached(site: Site,
     with pytest.raises(PermissionDenied):
         await delete(fresh, made.version)
     await remove_repo(fresh.parts, "vault")
-    assert "given up" in (await fresh.node.ended(await fresh.start(versions="none"))).result
+    assert "abandoned" in (await fresh.node.ended(await fresh.start(versions="none"))).result
     await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())

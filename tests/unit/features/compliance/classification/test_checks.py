@@ -33,7 +33,7 @@ async def test_self_tests_of_writes_pass_only_while_the_screen_refuses(node: Obj
             await attempt(SCOPE)
     await setting(node, "compliance.soc2")
     await setting(node, "compliance.pci")
-    assert all(["refused" in await attempt(SCOPE) for attempt in (checks.classification, checks.card_numbers)])
+    assert all(["rejected" in await attempt(SCOPE) for attempt in (checks.classification, checks.card_numbers)])
     assert await keys(node) == []
 
     await label(node, "pci")
@@ -51,8 +51,8 @@ async def test_retention_applies_once_a_class_keeps_something(
     await label(node, "phi", tag=("kind", "chart"))
     await hold(node, "phi")
     assert await checks.keeping(SCOPE) is None
-    assert "refused" in await checks.retention(SCOPE)
-    assert "refused" in await checks.disposal(SCOPE)
+    assert "rejected" in await checks.retention(SCOPE)
+    assert "rejected" in await checks.disposal(SCOPE)
     monkeypatch.setattr("dwd.features.compliance.enforcement.checks.classes.require_deletable", lambda *_: None)
     with pytest.raises(NotRefused):
         await checks.retention(SCOPE)
@@ -74,7 +74,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     for door in (Interface.S3, Interface.POSTGRES):
         with refused(KEY_TOO_OLD):
             ages.check(replace(request, door=door))
-    assert "refused" in await checks.key_age(SCOPE)
+    assert "rejected" in await checks.key_age(SCOPE)
     job = Job(JobPlan(steps=(), lines=()), {})
     job.node = node
     await note_rotation(job, clock)
@@ -88,7 +88,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
 async def test_self_test_of_algorithms_notices_a_weak_suite(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> None:
     ages = KeyAges(node.meta, CLOCK, lambda: Life(begins_unix_ms=0, ends_unix_ms=0))
     checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
-    assert "refused" in await checks.algorithms(SCOPE)
+    assert "rejected" in await checks.algorithms(SCOPE)
     assert await replace(checks, signature_v2=True).weak_signatures(SCOPE) is not None
     monkeypatch.setattr("dwd.net.http.tls.TLS_SUITES", "ECDHE")
     with pytest.raises(NotRefused):

@@ -143,7 +143,7 @@ async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectN
     said = await disposing.run(**{"class": "internal"})
     assert await keys(node) == ["phi/a"]
     assert (said.versions, said.size, said.complete) == (2, 80_000, True)
-    assert "Asked for 2 blocks by name, 1 device had no fragment." in said.proven
+    assert "A lookup of 2 blocks by ID on 1 device found no fragments." in said.proven
     assert "Repository vault" in said.remains
     assert not node.meta.view.has_records("class.blocks")
     assert disposing.trail.acts[0].action == "compliance:DataDisposed"
@@ -158,7 +158,7 @@ async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectN
     ("fault", "told"),
     [
         ("obeys", "1 stray fragment"),
-        ("answers", "did not answer"),
+        ("answers", "did not respond"),
         ("compacts", "not compact"),
         ("tidy", "interrupted write"),
         ("", "a copy"),
@@ -180,7 +180,7 @@ async def test_certificate_is_not_complete_when_bytes_stood_in_the_metadata(node
     await put(node, "a", b"small")
     said = await Disposing(node).run()
     assert not said.complete
-    assert "1 small version stood in the metadata" in " ".join(said.remains)
+    assert "1 small version was stored in the metadata" in " ".join(said.remains)
 
 
 async def stored_with(node: ObjectNode, key: str) -> bytes:
@@ -303,7 +303,7 @@ async def test_what_is_kept_stays_and_is_counted(node: ObjectNode) -> None:
     await retain(node, "phi")
     said = await Disposing(node).run()
     assert (await keys(node), said.versions) == (["phi/a"], 1)
-    assert "keeps 1 other version" in said.remains[0]
+    assert "protects 1 other version" in said.remains[0]
     with refused("disposal.nothing"):
         await Disposing(node).run()
     await hold(node, "phi")
@@ -344,11 +344,11 @@ async def test_older_versions_go_with_a_tagged_one_and_later_ones_stay(node: Obj
         await put(node, key, LARGE, kind=kind)
     said = await Disposing(node).run(**{"class": "internal"})
     assert (await keys(node), said.versions, said.complete) == (["b", "c"], 8, True)
-    assert "Asked for 8 blocks by name, 1 device had no fragment." in said.proven
+    assert "A lookup of 8 blocks by ID on 1 device found no fragments." in said.proven
 
 
 @pytest.mark.parametrize("deleted", [False, True])
-@pytest.mark.parametrize("why", ["as strict", "a lock"])
+@pytest.mark.parametrize("why", ["equally strict", "a lock"])
 async def test_version_that_stays_is_not_uncovered(node: ObjectNode, why: str, deleted: bool) -> None:
     await with_versions(node)
     if why == "a lock":

@@ -28,5 +28,5 @@ async def test_backups_since_the_write_are_named_with_their_retention(tmp_path: 
     assert empty.endswith("No backup policy limits how long it is kept.")
     assert "until a prune removes its backups from 2 to 3 (as of 1970-01-01" in vault
     assert vault.endswith(
-        "). Policy narrow keeps its backups indefinitely. Policy nightly keeps 7 daily backups, every change of 2 days."
+        "). Policy narrow keeps its backups indefinitely. Policy nightly keeps 7 daily backups, all changes for 2 days."
     )

@@ -108,7 +108,7 @@ class Blocks:
         ((body,),) = cluster.machines[CONTROL_GROUP].tx.rows("SELECT body FROM records WHERE path LIKE 'class.%'")
         said = from_json(Statement, from_json(Certificate, body).file)
         assert (said.versions, said.complete, held(cluster)) == (3, True, ["a"])
-        assert "Asked for 3 blocks by name, 1 device had no fragment." in said.proven
+        assert "A lookup of 3 blocks by ID on 1 device found no fragments." in said.proven
         assert {*self.live.values(), *filter(None, self.dead)} == {OTHER}
 
 

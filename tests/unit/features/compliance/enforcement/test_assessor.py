@@ -92,7 +92,7 @@ async def test_history_tells_violations_gaps_and_the_time_without_the_framework(
         (2_000, State.VIOLATED, "it is broken", False),
         (3_000, State.VIOLATED, "it is worse", False),
         (4_000, State.ENFORCED, "", False),
-        (4_001, State.NOT_ASSESSED, "nobody looked", True),
+        (4_001, State.NOT_ASSESSED, "no assessment ran", True),
         (3_604_000, State.ENFORCED, "", False),
         (3_605_000, State.NOT_ASSESSED, NOT_ENABLED, False),
     ]

@@ -41,7 +41,7 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
     await classifier.label("phi", Selector(prefix="", tag=None), DataClass.PHI, lower=False)
     await classifier.place("phi", Hold(name="case", data_class=DataClass.PHI))
 
-    assert "holds or retention in phi" in await switch(enabled=False)
+    assert "hold or retention in phi" in await switch(enabled=False)
     events = (await clinic.meta.read(ListEvents(), deadline=soon())).events
     assert ["phi" in one.text for one in events if one.kind == "protection.key_disabled"] == [True]
     found = await checks.keeping(PHI)
@@ -62,4 +62,4 @@ async def test_bucket_with_object_lock_is_named_when_the_key_is_not_its_default(
     await clinic.objects.set_versioning(OWNER, "phi", Versioning.ENABLED, deadline=soon())
     await clinic.objects.set_document(OWNER, "phi", "object-lock", encode_rule(LockRule()), deadline=soon())
     reply = await KeysServicer(context).SetNamedKey(SetNamedKeyRequest(name="k", enabled=False), context)
-    assert "holds or retention in phi may need" in reply.warning
+    assert "hold or retention in phi may need" in reply.warning

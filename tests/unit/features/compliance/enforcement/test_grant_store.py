@@ -25,7 +25,7 @@ async def test_key_has_one_holder_and_bad_input_changes_nothing(clinic: Clinic) 
     command = CreateAccessKey(access_key=key.id, user=OWNER.user, sealed_secret=encrypt_secret(clinic.dr.ring, key))
     await clinic.meta.control(command, deadline=soon())
     await access.assign(key.id, "joe", None, by="op")
-    with pytest.raises(Conflict, match="belongs to joe"):
+    with pytest.raises(Conflict, match="is assigned to joe"):
         await access.assign(key.id, "jane", None, by="op")
     with pytest.raises(NotFound):
         await access.assign("DWNOBODY", "jane", None, by="op")
@@ -68,7 +68,7 @@ async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another
     clinic.clock.advance(EMERGENCY_SECONDS_MAX)
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
     for party in ("jane", "op"):
-        with pytest.raises(PermissionDenied, match="their own"):
+        with pytest.raises(PermissionDenied, match="your own"):
             await access.review(opened.id, justified=True, note="", by=party)
     await access.review(opened.id, justified=False, note="", by="auditor")
     with pytest.raises(Conflict):

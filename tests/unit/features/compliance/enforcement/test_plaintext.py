@@ -32,7 +32,7 @@ async def test_older_version_in_plaintext_is_found(clinic: Clinic) -> None:
     await clinic.objects.set_versioning(OWNER, "lobby", Versioning.ENABLED, deadline=soon())
     await encrypt(clinic, "lobby")
     await put(clinic, "lobby", "k")
-    with pytest.raises(NotRefused, match="lobby holds objects from before"):
+    with pytest.raises(NotRefused, match="lobby contains objects written before"):
         await search.prove(lobby)
     assert (await search.probe(lobby)).state is State.VIOLATED
 
@@ -45,7 +45,7 @@ async def test_search_of_several_steps_proves_nothing_until_it_has_ended(clinic:
     for bucket in ("lobby", "wards"):
         await encrypt(clinic, bucket)
         await put(clinic, bucket, "new")
-    with pytest.raises(Unavailable, match="still being searched"):
+    with pytest.raises(Unavailable, match="search for unencrypted objects is still running"):
         await search.prove(EVERYWHERE)
     states = [(await search.probe(EVERYWHERE)).state for _ in range(20)]
     assert (states[0], states[-1]) == (State.NOT_ASSESSED, State.VIOLATED)

@@ -119,7 +119,7 @@ async def test_job_needs_its_starters_grant_as_long_as_it_touches_objects(clinic
     await clinic.grant(60, person="op", role=GrantRole.CUSTODIAN)
     assert not missing()
     clinic.clock.set_unix_ms(clinic.clock.unix_ms() + 61_000)
-    assert "needs a grant" in missing()
+    assert "a grant for operator/op" in missing()
     assert missing(step=2) == missing("archiver") == ""
 
 

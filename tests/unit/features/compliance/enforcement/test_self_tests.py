@@ -96,7 +96,7 @@ async def test_self_tests_pass_and_fail_with_the_enforcer_and_leave_nothing(clin
     enforced += [access.logoff, data.tls, data.validation, data.encryption, data.egress]
     async with serving(clinic, tmp_path):
         for attempt in (*enforced, access.least_privilege, trail.access):
-            assert "was refused" in await attempt(PHI)
+            assert "was rejected" in await attempt(PHI)
         clinic.middleware.checks, clinic.middleware.demands = [], []
         for attempt in (*enforced, trail.access):
             with pytest.raises(NotRefused):
@@ -133,11 +133,11 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
     clinic.trail.quorum = False
     continuity = ContinuityChecks(dr=clinic.dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
     for probe, state, why in (
-        (data.unencrypted, State.VIOLATED, "lobby does not encrypt"),
+        (data.unencrypted, State.VIOLATED, "encryption is off for bucket lobby"),
         (data.outlets, State.VIOLATED, "phi does not block"),
-        (access.reviews, State.VIOLATED, "of jane was not reviewed"),
-        (trail.recording, State.NOT_ASSESSED, "records nothing"),
-        (continuity.backed_up, State.VIOLATED, "no policy"),
+        (access.reviews, State.VIOLATED, "by jane was not reviewed"),
+        (trail.recording, State.NOT_ASSESSED, "audit log is unavailable"),
+        (continuity.backed_up, State.VIOLATED, "no backup policy"),
         (continuity.drilled, State.VIOLATED, "no drill"),
     ):
         found = await probe(Scope(framework=PHI.framework))

@@ -36,7 +36,7 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
         await clinic.set_by_hand(key, forged)
         await watch.work()
         await watch.seal()
-        assert f"{key} was changed by hand" in watch.drift()
+        assert f"{key} was edited directly" in watch.drift()
         assert clinic.meta.view.has_records("compliance.drift")
         await clinic.set(key, true)
         await watch.work()
@@ -69,7 +69,7 @@ async def test_framework_guards_the_next_bucket_of_its_name_and_is_no_change_by_
     assert await clinic.refused(by_jane(tls_version="")) == "transit.tls"
     assert not clinic.watch.drift()
     await clinic.set_by_hand("compliance.hipaa@bucket/phi", "")
-    assert "changed by hand" in clinic.watch.drift()
+    assert "edited directly" in clinic.watch.drift()
 
 
 async def test_framework_of_another_region_gets_a_baseline_and_its_settings(clinic: Clinic) -> None:

@@ -77,7 +77,7 @@ async def test_job_needs_a_grant_before_any_request_has_come(clinic, context):
     job = Mock(kind="bucket.empty", asked_by="operator/op", arguments=[SimpleNamespace(name="bucket", value="phi")])
     assert not await context.get(JobRunner).missing_right(job)
     await clinic.enable()
-    assert "needs a grant" in await context.get(JobRunner).missing_right(job)
+    assert "a grant for operator/op" in await context.get(JobRunner).missing_right(job)
 
 
 async def test_records_keep_the_workers_due_without_a_framework(clinic, context):
@@ -113,5 +113,5 @@ async def test_self_tests_wait_for_the_s3_listener_but_not_forever(context, monk
     assert await wiring.s3_address(context) == "[::1]:9000"
     del context.components[NodeAddresses]
     monkeypatch.setattr(wiring, "LISTEN_SECONDS", 0)
-    with pytest.raises(Unavailable, match="does not serve S3"):
+    with pytest.raises(Unavailable, match="is not serving S3"):
         await wiring.s3_address(context)

@@ -96,7 +96,7 @@ async def test_check_is_violated_while_nobody_attends_to_an_open_incident(
     await incidents.change("i1", Change(note="still at it"), by="ann")
     await incidents.show("i1")
     assert await incidents.probe(SCOPE) is None
-    assert "was refused" in await incidents.self_test(SCOPE)
+    assert "was rejected" in await incidents.self_test(SCOPE)
     monkeypatch.setattr(rules, "_check", lambda *_: None)
     with pytest.raises(NotRefused):
         await incidents.self_test(SCOPE)

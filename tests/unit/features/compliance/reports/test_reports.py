@@ -63,7 +63,7 @@ def test_control_without_checks_is_never_enforced() -> None:
     report = made({})
     assert sheet_of(report, "").verdict == "no exceptions"
     assert row(report, "CC6.1")[2] == "enforced"
-    assert "Yours: Protect" in row(report, "CC6.1")[3]
+    assert "Your responsibility: Protect" in row(report, "CC6.1")[3]
     assert row(report, "CC1.1")[2] == "not assessed, yours"
     assert {one.status.state for one in report.assessment.controls if not one.control.checks} == {State.NOT_ASSESSED}
 
@@ -122,7 +122,7 @@ def test_long_list_of_exceptions_keeps_the_violations_and_says_how_many_it_leave
     report = made({CheckId.TLS: [days(0, 1, State.VIOLATED, "plain"), *doubts]})
     (check,) = (one for one in report.assessment.checks if one.check is CheckId.TLS)
     assert (check.exceptions[0].why, len(check.exceptions), check.exceptions_omitted) == ("plain", 100, 99)
-    assert b"99 more are left out" in body_of(report, sheet_of(report, ""), "html", "")
+    assert b"99 more are omitted" in body_of(report, sheet_of(report, ""), "html", "")
 
 
 @given(st.lists(st.lists(st.sampled_from([*State, None]), min_size=10, max_size=10), min_size=1, max_size=3))
@@ -159,7 +159,7 @@ def test_pdf_shows_markup_as_text_and_the_notice_on_every_page() -> None:
     content = body_of(report, sheet_of(report, ""), "pdf", "")
     pages = [page.extract_text() for page in PdfReader(BytesIO(content), strict=True).pages]
     assert len(pages) > 3
-    assert all("no attestation" in page for page in pages)
+    assert all("not an attestation" in page for page in pages)
     assert "no/such.png" in pages[0]
 
 

@@ -214,12 +214,12 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
     assert rights["user/root"] == ("admin of all buckets", "owns charts")
     assert rights["user/alice"] == (
-        "charts: s3:PutObject by its policy",
-        "held by dr.ann",
+        "charts: s3:PutObject via bucket policy",
+        "assigned to dr.ann",
         "charts/: reader for treatment via grant",
         "key K1",
     )
-    assert rights["everyone"] == ("charts: s3:GetObject by its policy",)
+    assert rights["everyone"] == ("charts: s3:GetObject via bucket policy",)
 
 
 async def test_list_names_the_buckets_in_which_object_acls_give_access(desk: Desk) -> None:
@@ -238,7 +238,7 @@ async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Des
     await kept.put(f"tom/{key.hex()}", scopes.Scope(buckets=("charts", "team-*")))
     await desk.do(AddOperator(name="tom", role=Role.OPERATOR, key=key, expires_unix_ms=0, added_by="x"))
     rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
-    assert rights["operator/tom"] == ("role operator", "confined to charts", "confined to team-*")
+    assert rights["operator/tom"] == ("role operator", "restricted to charts", "restricted to team-*")
 
 
 async def test_self_test_lets_a_canary_expire_and_leaves_nothing(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -48,7 +48,7 @@ def test_text_is_compared_with_all_of_its_digits(sql: Sql) -> None:
     ],
 )
 def test_parameter_is_refused_when_it_would_be_changed(sql: Sql, clause: str, value: Value, dialect: Dialect) -> None:
-    with pytest.raises(DwError, match=r"would be changed|not a valid integer"):
+    with pytest.raises(DwError, match=r"without changing its value|not a valid integer"):
         sql.run(f"from {ROW} {clause}", {"1": value}, dialect=dialect)
 
 

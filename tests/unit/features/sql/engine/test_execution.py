@@ -179,7 +179,7 @@ async def test_a_worker_is_killed_when_it_breaks_the_protocol(
     await played.begin()
     channel = played.lanes[0] if on_lane else played.line
     channel._socket.sendall(HEADER.pack(kind, 7, len(payload) if length is None else length) + payload)
-    assert "broke the protocol" in (await played.failure()).message
+    assert "violated the protocol" in (await played.failure()).message
 
 
 async def test_a_worker_waits_for_a_caller_who_takes_nothing_and_is_killed_in_time(played: Played) -> None:

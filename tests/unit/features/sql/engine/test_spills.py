@@ -56,7 +56,7 @@ def test_file_takes_any_range_within_the_limit_and_notices_damage(
     spills.rm(path)
     spills.open(path).write(bytes(model))
     (tmp_path / "a").write_bytes(bytes(STORED_BYTES))
-    with pytest.raises(DwError, match="damaged"):
+    with pytest.raises(DwError, match="corrupted"):
         spills.read_at(path, 0, 1)
     with pytest.raises(DwError, match="of temporary space"):
         spills.write_at(path, 3 * PAGE_BYTES, b"x")

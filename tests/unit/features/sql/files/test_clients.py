@@ -34,7 +34,7 @@ def test_read_takes_arrays_and_casts_that_change_nothing() -> None:
     (read,) = check(Statement(text=text, parameters={"1": "b/t.csv", "2": 1}), Catalogue()).reads
     assert (read.patterns, read.options) == (("b/t.csv",), {"skip": 1, "header": True})
     for changed in ("'b/t.csv'::varchar(3)", "'b/t.csv'::int", "['b/t.csv']::text", "['b/t.csv']::int[]"):
-        with pytest.raises(DwError, match="takes only"):
+        with pytest.raises(DwError, match="accepts only"):
             check(Statement(text="FROM read(@)".replace("@", changed)), Catalogue())
 
 

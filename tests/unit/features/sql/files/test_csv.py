@@ -50,7 +50,7 @@ def test_files_of_one_pattern_may_be_saved_in_any_way(sql: Sql) -> None:
 def test_a_word_after_a_timestamp_is_not_dropped(option: str) -> None:
     rows = "a,b\n" + f"2024-01-01 10:00:00,{'x' * 1000}\n" * 600
     files = InProcess({"b/t.csv": f"{rows}2024-01-01 11:00:00 PM,y\n".encode()})
-    with pytest.raises(DwError, match="11:00:00 PM' in the column 'a'"):
+    with pytest.raises(DwError, match="11:00:00 PM' in column 'a'"):
         files.run(f"SELECT max(a) FROM read('b/*', {option})")
 
 
@@ -97,12 +97,12 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
         (b"name,2023\nx,4\n", "line 1", "header => true", ("x", 4)),
         (b"x,,y\na,b,c\n1,2,3\n", "line 2", "skip => 1", (1, 2, 3)),
         (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
-        (b"a,b;c\nd,e;f\n", "separated", "delim => ';'", ("d,e", "f")),
+        (b"a,b;c\nd,e;f\n", "ambiguous delimiter", "delim => ';'", ("d,e", "f")),
         (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
         (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
         (b"city,area\n,km2\nBonn,141\n", "line 2", "skip => 1", ("Bonn", 141)),
-        (b"a,b\r\nx,y\r\na,b", "equal to its header", "keep_repeated_headers => false", ("x", "y")),
-        (b"a,b\na,b\n", "equal to its header", "keep_repeated_headers => true", ("a", "b")),
+        (b"a,b\r\nx,y\r\na,b", "repeats the header", "keep_repeated_headers => false", ("x", "y")),
+        (b"a,b\na,b\n", "repeats the header", "keep_repeated_headers => true", ("a", "b")),
         (b"x,n/a\ny,2\n", "line 1", "header => false", ("y", "2")),
         (b"Report\n\nprice\n4\n", "line 3", "skip => 2", (4,)),
     ],
@@ -130,7 +130,7 @@ def test_the_error_advises_an_option_that_works(data: bytes, said: str, option: 
 )
 def test_a_value_after_the_sample_is_never_changed(early: str, late: str, kept: str) -> None:
     files = InProcess({"b/t.csv": ("a,b\n" + f"{early},{'x' * 1000}\n" * 600 + f"{late},y\n").encode()})
-    with pytest.raises(DwError, match=r"b/t\.csv has .* in the column 'a'") as caught:
+    with pytest.raises(DwError, match=r"b/t\.csv has .* in column 'a'") as caught:
         files.run("SELECT max(a) FROM read('b/*', sample_size => 10, ignore_errors => true)")
     assert "sample_size => -1" in caught.value.hint
     assert files.run("SELECT count(b) FROM read('b/*', sample_size => 10)") == [(601,)]
@@ -207,7 +207,7 @@ def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> N
     for step in range(1, 30):
         chunks = (data[at : at + step] for at in range(0, len(data), step))
         assert b"".join(normalizer.blocks(chunks, "b/t.csv", 20, lenient=True)) == b'a\n"b"\n'
-    with pytest.raises(DwError, match="more than 20 bytes"):
+    with pytest.raises(DwError, match="longer than 20 bytes"):
         list(normalizer.blocks([b'"' + b"a\n" * 30], "b/t.csv", 20, lenient=True))
 
 
@@ -224,7 +224,7 @@ def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> N
 )
 def test_numbers_are_not_sorted_as_text(odd: str, text: str, option: str) -> None:
     files = InProcess({"b/t.csv": f"a,b\nx,9\ny,10\nz,{odd}".encode()})
-    with pytest.raises(DwError, match=r"the column 'b' of b/t\.csv") as caught:
+    with pytest.raises(DwError, match=r"column 'b' of b/t\.csv") as caught:
         files.run(text.replace("@", "read('b/*')"))
     assert option in caught.value.hint
     assert files.run(text.replace("@", f"read('b/*', {option})"))[0] == (10,)

@@ -42,7 +42,7 @@ async def test_hidden_files_empty_parts_and_folders_are_not_read(lake):
     assert [one.size for one in await files.find("bkt/none/*")] == [0]
     with pytest.raises(NotFound) as raised:
         await files.find("bkt/t/*.csv")
-    assert "begin with _" in raised.value.hint
+    assert "start with _" in raised.value.hint
     with pytest.raises(InvalidArgument, match="is a folder"):
         await files.find("bkt/t/")
 

@@ -213,7 +213,7 @@ async def test_recent_ranges_go_by_themselves_when_unused(monkeypatch: pytest.Mo
 
 async def test_error_is_clear_when_an_object_needs_a_customers_key(lake: Lake) -> None:
     await lake.put("k", encryption=Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=bytes(32)))
-    with pytest.raises(InvalidArgument, match="bkt/k is encrypted with a key of its owner"):
+    with pytest.raises(InvalidArgument, match="bkt/k is encrypted with a customer-provided key"):
         await lake.files().find("bkt/k")
 
 

@@ -85,11 +85,11 @@ def test_each_file_is_read_once_whatever_its_key_holds(sql: Sql) -> None:
 @pytest.mark.parametrize(
     ("call", "said"),
     [
-        ("'b/t.csv', store_rejects => true", "no option 'store_rejects'"),
+        ("'b/t.csv', store_rejects => true", r"unknown read\(\) option 'store_rejects'"),
         ("'b/t.csv', header => 'perhaps'", "option header"),
-        ("'b/t.csv', format => 'xml'", "no such format"),
+        ("'b/t.csv', format => 'xml'", "unknown format"),
         ("'b/t.*'", "different formats"),
-        ("'b/*'", "_SUCCESS does not tell"),
+        ("'b/*'", "cannot infer the format from the key of b/_SUCCESS"),
     ],
 )
 def test_read_is_refused_when_options_or_formats_are_wrong(sql: Sql, call: str, said: str) -> None:
@@ -133,7 +133,7 @@ def test_parquet_that_lies_is_an_invalid_file_and_no_bug(sql: Sql, lie: str) -> 
 
 def test_json_that_is_too_deep_is_refused_with_a_way_to_read_it(sql: Sql) -> None:
     files = {"b/t.json": b'{"id":1,"n":' + b"[" * 300 + b"]" * 300 + b"}"}
-    with pytest.raises(DwError, match=r"depth.*sql\.too_complex") as caught:
+    with pytest.raises(DwError, match=r"levels deep.*sql\.too_complex") as caught:
         sql.run("FROM read('b/t.json')", files=files)
     assert "columns =>" in caught.value.hint
     text = "SELECT id, length(n) FROM read('b/t.json', columns => {'id': 'INT', 'n': 'JSON'})"
@@ -183,12 +183,12 @@ def test_compressed_file_may_have_several_members(sql: Sql, form: str, header: s
 @pytest.mark.parametrize(
     ("key", "options", "data", "said"),
     [
-        ("t.csv.zst", "", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
-        ("t.csv", ", compression => 'ZSTD'", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
-        ("t.csv.gz", "", lambda: 2 * _bgzf(CSV), "cut off"),
-        ("t.csv.zst", "", lambda: _pzstd(CSV) + _pzstd(CSV)[:12], "cut off"),
-        ("t.json.gz", "", lambda: gzip.compress(_long("json"))[:-4], "cut off"),
-        ("t.csv.gz", "", lambda: gzip.compress(CSV, compresslevel=0).replace(b"2,y", b"3,y"), "damaged"),
+        ("t.csv.zst", "", lambda: zstandard.compress(_long("csv"))[:-100], "truncated"),
+        ("t.csv", ", compression => 'ZSTD'", lambda: zstandard.compress(_long("csv"))[:-100], "truncated"),
+        ("t.csv.gz", "", lambda: 2 * _bgzf(CSV), "truncated"),
+        ("t.csv.zst", "", lambda: _pzstd(CSV) + _pzstd(CSV)[:12], "truncated"),
+        ("t.json.gz", "", lambda: gzip.compress(_long("json"))[:-4], "truncated"),
+        ("t.csv.gz", "", lambda: gzip.compress(CSV, compresslevel=0).replace(b"2,y", b"3,y"), "corrupt"),
     ],
 )
 def test_damaged_compressed_file_fails_the_query(

@@ -63,7 +63,7 @@ def test_parquet_may_differ_in_a_column_that_the_statement_cannot_see() -> None:
     files = InProcess({"b/d=1/t.pq": file_of("parquet", a=1), "b/d=2/t.pq": file_of("parquet", b=3, a=2)})
     assert files.run("SELECT a FROM read('b/*') WHERE d = 2") == [(2,)]
     for text in ("SELECT t FROM read('b/*') t WHERE d = 2", "SELECT #1 FROM read('b/*') WHERE d = 2"):
-        with pytest.raises(DwError, match="the column 'b'"):
+        with pytest.raises(DwError, match="column 'b'"):
             files.run(text)
 
 
@@ -71,7 +71,7 @@ def test_parquet_fails_when_the_common_type_would_change_a_value() -> None:
     parts = (file_of("parquet", a=[2**53 + 1], s={"x": 1}), file_of("parquet", a=[0.5], s={"y": 2, "x": 0.5}))
     files = InProcess({f"b/{at}.pq": data for at, data in enumerate(parts)})
     assert files.run("SELECT s FROM read('b/*')") == [({"x": 1, "y": None},), ({"x": 0.5, "y": 2},)]
-    with pytest.raises(DwError, match=r"b/0\.pq has '\[9007199254740993\]' in the column 'a'"):
+    with pytest.raises(DwError, match=r"b/0\.pq has '\[9007199254740993\]' in column 'a'"):
         files.run("FROM read('b/*')")
 
 
@@ -112,7 +112,7 @@ def test_json_after_the_sample_is_never_changed(early: object, late: object) -> 
 
 @pytest.mark.parametrize("form", ["csv", "json"])
 def test_a_declared_integer_is_not_rounded(form: str) -> None:
-    with pytest.raises(DwError, match=r"'0\.5' in the column 'a'"):
+    with pytest.raises(DwError, match=r"'0\.5' in column 'a'"):
         InProcess({f"b/t.{form}": file_of(form, a=0.5)}).run("FROM read('b/*', columns => {'a': 'INT'})")
 
 
@@ -127,7 +127,7 @@ def test_a_wide_table_fits_the_memory_of_a_query(sql: Sql, form: str, width: int
 def test_the_error_in_a_wide_table_names_its_column() -> None:
     row = {f"c{at}": at for at in range(140)}
     data = file_of("json", **row) * 100 + file_of("json", c7=0.5)
-    with pytest.raises(DwError, match=r"'0\.5' in the column 'c7'"):
+    with pytest.raises(DwError, match=r"'0\.5' in column 'c7'"):
         InProcess({"b/t.json": data}).run("FROM read('b/*', sample_size => 1)")
 
 
@@ -147,7 +147,7 @@ def test_many_different_headers_fit_the_memory_of_a_query(sql: Sql) -> None:
 def test_a_long_json_fraction_is_not_rounded_after_the_sample(late: str) -> None:
     files = InProcess({"b/t.json": b'{"a":0.5,"b":1.5}\n' * 100 + b'{"a":%s,"b":2.5}' % late.encode()})
     for columns in ("*", "a"):
-        with pytest.raises(DwError, match=f"'{late}' in the column 'a'"):
+        with pytest.raises(DwError, match=f"'{late}' in column 'a'"):
             files.run(f"SELECT {columns} FROM read('b/*', sample_size => 1)")
     assert files.run("SELECT max(b) FROM read('b/*', sample_size => 1)") == [(2.5,)]
     assert files.run("FROM read('b/*')")[-1] == (Decimal(late), 2.5)
@@ -168,7 +168,7 @@ def test_a_large_double_in_json_is_read() -> None:
 
 
 def test_a_column_is_checked_when_only_a_method_call_names_it() -> None:
-    with pytest.raises(DwError, match=r"'0\.5' in the column 'a'"):
+    with pytest.raises(DwError, match=r"'0\.5' in column 'a'"):
         InProcess({"b/t.csv": b"a\n0.5"}).run("SELECT a.abs() FROM read('b/*', types => {'a': 'INT'})")
 
 
@@ -203,7 +203,7 @@ def test_a_late_json_value_that_is_no_proper_object_is_refused(late: bytes) -> N
 )
 def test_parquet_column_is_refused_when_its_numbers_mean_different_things(columns: list[pa.Array]) -> None:
     files = InProcess({f"b/{at}.parquet": parquet(pa.table({"a": one, "b": [1]})) for at, one in enumerate(columns)})
-    with pytest.raises(DwError, match=r"the column 'a' is .* in .*0\.parquet, but .* in .*1\.parquet"):
+    with pytest.raises(DwError, match=r"column 'a' is .* in .*0\.parquet, but .* in .*1\.parquet"):
         files.run("SELECT sum(a) FROM read('b/*')")
     assert files.run("SELECT sum(b) FROM read('b/*')") == [(2,)]
 

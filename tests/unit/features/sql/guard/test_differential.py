@@ -74,7 +74,7 @@ def test_show_and_pragmas_answer_as_duckdb_does(shop: duckdb.DuckDBPyConnection)
 def test_spaces_of_unicode_part_tokens_and_stay_in_strings(shop: duckdb.DuckDBPyConnection) -> None:
     checked = check(Statement(text="select /* it's */ 'a\u00a0b', $p\u3000as\u200bx", parameters={"p": 1}), CATALOGUE)
     assert shop.execute(checked.text, checked.values).fetchall() == [("a\u00a0b", 1)]
-    with pytest.raises(DwError, match="space of Unicode"):
+    with pytest.raises(DwError, match="Unicode space"):
         check(Statement(text="select e'\\'', 'a\u00a0b', 1"), CATALOGUE)
 
 

@@ -69,7 +69,7 @@ def test_description_holds_where_the_binder_needs_a_value(
 
 @pytest.mark.parametrize("text", ["from read($1)", "select r.* from read([$1]) r"])
 def test_all_columns_of_an_unknown_pattern_cannot_be_described(sql: Sql, text: str) -> None:
-    with pytest.raises(DwError, match="not known before"):
+    with pytest.raises(DwError, match="unknown until"):
         ask(sql, text, mode=Mode.DESCRIBE)
 
 

@@ -257,7 +257,7 @@ async def test_client_that_does_not_sign_in_in_time_is_cut_and_a_session_is_not(
 
 async def test_sessions_are_bounded_for_each_user_and_for_all(open_door: Opener) -> None:
     door = await open_door(connections_max=8)
-    for user, refusal in (("ANN", "user/ann has 3 sessions"), ("BOB", "this node has 6 sessions")):
+    for user, refusal in (("ANN", "user/ann already has 3 sessions"), ("BOB", "this node already has 6 sessions")):
         for _ in range(3):
             await door.session(user)
         with pytest.raises(psycopg.OperationalError, match=refusal):

@@ -153,7 +153,7 @@ def test_syntax_of_duckdb_keeps_its_meaning(sql: Sql, text: str) -> None:
 def test_filters_reach_system_tables_with_their_new_meaning(sql: Sql) -> None:
     text = "select size / 2 from public.objects where bucket = any('{a,b}') and key like $1 || 7 / 2 || '%'"
     plan = ask(sql, text, r"my\_", mode=Mode.EXPLAIN).summary.plan
-    assert "bucket is 'a', is 'b'; key begins with 'my_3'" in plan
+    assert "bucket is 'a', is 'b'; key starts with 'my_3'" in plan
 
 
 @pytest.mark.parametrize("condition", [r"s like 'my\_%'", "i > 7 / 2", "n > '2.501'", "r > 0.5", "f > 0.5::float8 * 2"])

@@ -424,7 +424,7 @@ def test_stalled_client_gives_way_when_the_node_is_full(monkeypatch: pytest.Monk
         assert await node.ask(large, "joe") == "sql.busy", "nobody has stalled yet"
         await asyncio.sleep(10)
         assert [await node.ask(large, user) for user in ("ann", "bob", "joe")] == ["sql.busy", "sql.busy", "done"]
-        with pytest.raises(DwError, match="others needed"):
+        with pytest.raises(DwError, match="needed for other queries"):
             await anext(calls.pop(1))
         for call in calls:
             assert [reply.summary.rows async for reply in call] == [1]

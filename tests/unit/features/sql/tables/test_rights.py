@@ -88,14 +88,14 @@ async def test_user_has_their_own_buckets_and_those_that_they_name_and_may_list(
     unnamed = replace(of_objects(), named=())
     assert await bench.cells(OWNER, unnamed) == list(KEYS)
     assert await bench.cells(GUEST, unnamed) == await bench.cells(GUEST, Scan(table="buckets", columns=("name",))) == []
-    with pytest.raises(PermissionDenied, match="bkt/ cannot be listed"):
+    with pytest.raises(PermissionDenied, match="cannot list the objects in bkt/"):
         await bench.cells(GUEST, of_objects())
 
     await bench.allow({"Action": "s3:ListBucket"})
 
     assert await bench.cells(GUEST, of_objects("size", "etag", "modified", "storage_class")) == list(KEYS)
     for column in ("content_type", "metadata", "tags", "checksum", "encryption", "version"):
-        with pytest.raises(PermissionDenied, match=f"{column} of bkt/team/a cannot be read"):
+        with pytest.raises(PermissionDenied, match=f"cannot read {column} of bkt/team/a"):
             await bench.cells(GUEST, of_objects(column))
     with pytest.raises(PermissionDenied, match="ListBucketVersions"):
         await bench.cells(GUEST, of_objects(table="object_versions"))
@@ -160,13 +160,13 @@ async def test_token_reaches_only_its_scopes(bench: Bench) -> None:
     assert await bench.cells(OWNER, replace(of_objects(prefix="team/"), named=("bkt",)), team) == ["team/a", "team/b"]
     assert await bench.cells(OWNER, replace(of_objects(), named=()), elsewhere) == []
     for scopes in (team, elsewhere):
-        with pytest.raises(PermissionDenied, match="the token may not"):
+        with pytest.raises(PermissionDenied, match="the token is not allowed to"):
             await bench.cells(OWNER, of_objects(), scopes)
 
 
 async def test_token_does_not_learn_whether_a_bucket_outside_its_scopes_exists(bench: Bench) -> None:
     for name in ("bkt", "missing"):
-        with pytest.raises(PermissionDenied, match="the token may not"):
+        with pytest.raises(PermissionDenied, match="the token is not allowed to"):
             await bench.cells(OWNER, replace(of_objects(), named=(name,)), (TokenScope(bucket="else"),))
 
 
@@ -186,7 +186,7 @@ async def test_roles_decide_tables_and_columns(bench: Bench) -> None:
     assert await bench.cells(Role.BACKUP, of_objects("tags")) == list(KEYS)
     assert await bench.cells(Role.AUDITOR, Scan(table="buckets", columns=("object_count",))) == ["3"]
     for who, scan in ((Role.AUDITOR, of_objects("tags")), (OWNER, Scan(table="buckets", columns=("size",)))):
-        with pytest.raises(DwError, match="makes no sense"):
+        with pytest.raises(DwError, match="invalid scan"):
             await bench.cells(who, scan)
     for table in operator_tables():
         with pytest.raises(PermissionDenied, match="only operators"):
@@ -194,7 +194,7 @@ async def test_roles_decide_tables_and_columns(bench: Bench) -> None:
                 replace(OWNER, admin=True), Scan(table=table, columns=("name" if table == "slo" else "time",))
             )
     for role in set(Role) - {Role.ADMIN, Role.AUDITOR}:
-        with pytest.raises(PermissionDenied, match="may not read the table audit"):
+        with pytest.raises(PermissionDenied, match="is not allowed to read the table audit"):
             await bench.cells(role, Scan(table="audit", columns=("who",)))
         assert (bench.seen[-1].effect, bench.seen[-1].refused) == (Effect.INSPECT, True)
 
@@ -207,7 +207,7 @@ async def test_scan_says_that_an_upgrade_is_under_way_when_an_earlier_daemon_has
 
     monkeypatch.setattr(bench.node.meta, "read_group", unknown)
 
-    with pytest.raises(Unavailable, match="being upgraded"):
+    with pytest.raises(Unavailable, match="until the cluster upgrade is complete"):
         await bench.cells(OWNER, of_objects())
 
 

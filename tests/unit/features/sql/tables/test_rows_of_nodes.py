@@ -100,7 +100,7 @@ async def test_metrics_have_a_row_a_minute_and_need_every_node_that_is_asked_for
             await node.serve(6, requests)
 
         rows = await every(metric_rows(OneHistory(node), node.clock, scan))
-        with pytest.raises(Unavailable, match="do not answer: n2"):
+        with pytest.raises(Unavailable, match="unreachable nodes: n2"):
             await every(metric_rows(OneHistory(node), node.clock, replace(scan, filter=(period,))))
 
     assert [(row["time"], row["node"], row["increase"], row["value"]) for row in rows] == [
@@ -144,7 +144,7 @@ async def test_ledger_gives_each_repair_once_when_pages_end_inside_a_millisecond
 
         knows_no_pages = repair_history.wanted_repairs
         monkeypatch.setattr(repair_history, "wanted_repairs", lambda asked: replace(knows_no_pages(asked), before_ms=0))
-        with pytest.raises(Unavailable, match="being upgraded"):
+        with pytest.raises(Unavailable, match="until the cluster upgrade is complete"):
             await every(repair_history.repair_rows(context, scan))
 
 
@@ -155,5 +155,5 @@ async def test_audit_and_events_are_refused_when_their_copy_may_be_old(monkeypat
     monkeypatch.setattr(events, "read_history", stale)
     scan = SimpleNamespace(period=lambda: (0, 1), only=lambda _: "")
     for rows in (events.event_rows(None, scan), audit_rows(SimpleNamespace(head=stale), {}, scan)):
-        with pytest.raises(Unavailable, match="may lack its newest rows"):
+        with pytest.raises(Unavailable, match="may be missing its newest rows"):
             await every(rows)

@@ -33,11 +33,11 @@ def scan(text: str, **parameters: Value) -> Scan:
 @pytest.mark.parametrize(
     ("condition", "told"),
     [
-        ("bucket = 'b' AND key LIKE 'p/%'", "bucket is 'b'; key begins with 'p/'"),
-        ("bucket IN ('b', $p) AND starts_with(key, $p || '_')", "bucket is 'b', is 'x'; key begins with 'x_'"),
+        ("bucket = 'b' AND key LIKE 'p/%'", "bucket is 'b'; key starts with 'p/'"),
+        ("bucket IN ('b', $p) AND starts_with(key, $p || '_')", "bucket is 'b', is 'x'; key starts with 'x_'"),
         ("key >= 'a' AND 'c' > key", "key from 'a' before 'c'"),
         ("bucket <> 'b'", "bucket before 'b', after 'b'"),
-        ("key LIKE 'a%' OR bucket = 'b'", "key begins with 'a' bucket is 'b'"),
+        ("key LIKE 'a%' OR bucket = 'b'", "key starts with 'a' bucket is 'b'"),
         ("key LIKE 'a%' OR size > 1", "all"),
         ("key = 'a' AND key = 'b'", "none"),
         ("key = 5", "all"),
@@ -131,7 +131,7 @@ def test_table_is_whole_each_time_that_it_is_read(sql: Sql) -> None:
         ("SELECT siz FROM objects", "did you mean size?"),
         ("SELECT o.Modifed FROM objects o", "did you mean modified?"),
         ("SELECT totl FROM (SELECT 1 AS total)", "did you mean total?"),
-        ('SELECT key FROM objects WHERE bucket = "photos"', "a string stands in single quotes"),
+        ('SELECT key FROM objects WHERE bucket = "photos"', "use single quotes for a string"),
         ("SELECT colour FROM objects", "DESCRIBE"),
     ],
 )
@@ -170,5 +170,5 @@ def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
     ],
 )
 def test_daemon_refuses_a_scan_that_makes_no_sense(asked: object) -> None:
-    with pytest.raises(DwError, match="makes no sense"):
+    with pytest.raises(DwError, match="invalid scan"):
         decode_scan(json.dumps(asked).encode(), all_tables())

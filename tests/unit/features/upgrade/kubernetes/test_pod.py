@@ -58,7 +58,7 @@ async def test_a_pod_asks_for_a_token_when_it_is_not_the_first_or_a_cluster_exis
 
 async def test_a_founder_is_refused_when_another_was_quicker(api, tmp_path):
     api.before_patch.append(lambda: api.write("dwd-lobby", secret_patch({"cluster": "another"})["data"]))
-    with pytest.raises(SafetyRefused, match="names cluster another"):
+    with pytest.raises(SafetyRefused, match="refers to cluster another"):
         await prepare(api, tmp_path)
     assert "data" not in await api.get(Resource.SECRET, "dwd-s3")
 

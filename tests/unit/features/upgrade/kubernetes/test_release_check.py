@@ -40,7 +40,7 @@ def test_a_pod_gets_no_more_examiners_when_it_is_full():
 
 
 def test_an_image_that_gives_no_report_is_not_taken_for_fit():
-    with pytest.raises(Corrupt, match="ended with code 1"):
+    with pytest.raises(Corrupt, match="exited with code 1"):
         release_check.answer(pod(1, "Traceback"), "examine-1", IMAGE)
 
 

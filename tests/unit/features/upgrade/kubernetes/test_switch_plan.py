@@ -97,11 +97,11 @@ def test_a_pod_counts_as_switched_once_the_controller_will_replace_it(partition,
 
 @pytest.mark.parametrize("name", ["n1", "dwd-", "dwd-x", "other-1", "dwd-dwd-1"])
 def test_a_node_outside_the_stateful_set_is_named(name):
-    with pytest.raises(InvalidArgument, match="is no pod of"):
+    with pytest.raises(InvalidArgument, match="is not a pod of"):
         ordinal_of("dwd", name)
 
 
 @pytest.mark.parametrize("image", ["dwd", "dwd:latest", "r:5000/dwd", "dwd:1.1.0@sha256:00"])
 def test_an_image_is_refused_when_its_tag_is_no_release(image):
-    with pytest.raises(InvalidArgument, match="is no release"):
+    with pytest.raises(InvalidArgument, match="is not a release"):
         pod_of({"metadata": {"uid": "u"}, "spec": {"containers": [{"name": "dwd", "image": image}]}})

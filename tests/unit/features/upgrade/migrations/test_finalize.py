@@ -110,7 +110,7 @@ async def test_rows_are_walked_no_faster_than_the_pace_and_a_second_operator_is_
     world = started(CAPITALS, objects=30)
     late = await planned(world)
     first = await begun(world, rows_per_second="10")
-    with pytest.raises(DwError, match="being finalised"):
+    with pytest.raises(DwError, match="being finalized"):
         await planned(world)
     await asyncio.sleep(4)
     walked = (await world.engine().survey())[-1]
@@ -173,10 +173,10 @@ async def test_nothing_is_raised_unless_every_node_runs_these_migrations(hurt: A
 @virtually
 async def test_plan_is_refused_before_every_node_is_upgraded_and_for_bad_arguments() -> None:
     world = started(objects=0, phase=Phase.STOPPED)
-    with pytest.raises(DwError, match="has not reached every node"):
+    with pytest.raises(DwError, match="is not complete on every node"):
         await planned(world)
     for arguments in ({"rows_per_second": "0"}, {"rows_per_second": "x"}, {"other": "1"}):
-        with pytest.raises(DwError, match="takes only"):
+        with pytest.raises(DwError, match="accepts only"):
             await planned(world, FINALIZE, force=False, **arguments)
 
 
@@ -264,7 +264,7 @@ async def test_way_back_says_what_to_do_when_a_node_has_gone_back_too_early() ->
     world.answers[3] = VersionRefused("rpc.unknown", "no")
     job = await begun(world, BACK)
     await asyncio.sleep(5)
-    assert "n3 has changed its release too early" in world.cluster.job(job).blocker
+    assert "n3 changed its release too early" in world.cluster.job(job).blocker
 
 
 @pytest.mark.campaign

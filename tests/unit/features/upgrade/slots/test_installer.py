@@ -256,7 +256,7 @@ def test_activation_only_moves_the_link_when_no_supervisor_runs(node: tuple[obje
     listed = slot("list", *node)
     assert [listed[key] for key in ("active", "previous", "on_probation", "pid")] == ["1.1.0", "1.0.0", True, None]
     lines = printed("list", *node).splitlines()
-    assert [line[11:33].strip() for line in lines[:3]] == ["the way back", "active, on probation", "installed"]
+    assert [line[11:33].strip() for line in lines[:3]] == ["rollback target", "active, on probation", "installed"]
 
 
 def test_active_release_and_the_way_back_are_kept(machine: Machine, node: tuple[object, ...]) -> None:

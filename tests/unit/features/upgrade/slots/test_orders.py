@@ -142,7 +142,7 @@ async def test_member_looks_examines_and_switches(node: Node) -> None:
             after == replace(before, active=NEW, switched_unix_ms=after.switched_unix_ms) != replace(before, active=NEW)
         )
     assert node.machine.steps()[-1] == "1.1.0 stopped"
-    with pytest.raises(Unavailable, match="no supervisor answers"):
+    with pytest.raises(Unavailable, match="no supervisor is responding"):
         await switcher.look(node.row)
 
 
@@ -192,7 +192,7 @@ async def test_activation_by_hand_examines_first_and_tells_when_the_node_went_ba
         with pytest.raises(SafetyRefused, match=r"a\.b: no such key \(drop it\)"):
             await node.activate(NEW)
         node.machine.behave(NEW, "broken")
-        with pytest.raises(Unavailable, match=r"runs 1\.0\.0: 1\.1\.0 could not load"):
+        with pytest.raises(Unavailable, match=r"is running 1\.0\.0: 1\.1\.0 failed to load"):
             await node.activate(NEW, force=True)
         node.machine.behave(NEW, "well")
         assert await node.activate(NEW, force=True)
@@ -206,12 +206,12 @@ async def test_series_is_skipped_only_while_the_node_is_stopped(node: Node, tmp_
     )
     write_marker(OsFiles(), paths_of(node.settings).owner, cluster=CLUSTER, node="1", version=SERIES[0].version)
     async with node.running():
-        with pytest.raises(SafetyRefused, match=r"1\.1 would be skipped .*release\.skipped"):
+        with pytest.raises(SafetyRefused, match=r"cannot skip 1\.1.*release\.skipped"):
             await node.activate(NEXT)
     assert not await node.activate(NEXT)
     assert (node.machine.identity / "slot" / "active").readlink().name == str(NEXT)
     async with node.running(NEXT):
-        with pytest.raises(SafetyRefused, match=r"1\.0\.0 cannot run beside 2\.0\.0.*release\.skipped"):
+        with pytest.raises(SafetyRefused, match=r"1\.0\.0 is not compatible with 2\.0\.0.*release\.skipped"):
             await node.activate(OLD)
 
 
@@ -231,7 +231,7 @@ async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> 
 async def test_setting_is_named_when_it_takes_the_port_of_the_supervisor(node: Node, text: str, name: str) -> None:
     node.config.write_text(text)
     assert load(node.config, {}).bound[name].port == 7402, "a daemon without a supervisor may have it"
-    told = f"{name}: .*:7402 is the supervisor's.*give {name} another port"
+    told = f"{name}: .*:7402 is reserved for the supervisor.*use another port for {name}"
     with pytest.raises(SafetyRefused, match=told):
         await node.activate(OLD)
     with pytest.raises(InvalidArgument, match=told):
@@ -278,10 +278,10 @@ async def test_release_is_unfit_when_it_fails_hangs_or_talks_nonsense(machine: M
         return only
 
     machine.answer(NEW, "examine", [])
-    assert "cannot be asked" in await fault()
+    assert "cannot check" in await fault()
     (machine.release_dir.slot(NEW).path / "examine.json").unlink()
     assert "`dwd examine` of 1.1.0 ended with exit code 1: " in await fault()
     machine.behave(NEW, "loading")
-    assert "did not answer" in await fault(0.05)
+    assert "did not respond" in await fault(0.05)
     machine.release_dir.slot(NEW).python.unlink()
-    assert "cannot be asked: FileNotFoundError" in await fault()
+    assert "cannot check 1.1.0: FileNotFoundError" in await fault()

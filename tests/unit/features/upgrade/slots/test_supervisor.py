@@ -105,7 +105,7 @@ async def test_old_daemon_is_never_stopped_when_the_new_release_cannot_load(mach
         await serves(supervisor, OLD)
         supervisor.switch(NEW)
         await serves(supervisor, OLD)
-        assert supervisor.look().went_back == "1.1.0 could not load: exit code 2"
+        assert supervisor.look().went_back == "1.1.0 failed to load: exit code 2"
         assert machine.steps() == ["1.0.0 loaded", "1.0.0 went"]
         await until(lambda: recorded(machine).standing is ActivationStatus.SETTLED)
     assert recorded(machine).release == "1.0.0"
@@ -118,7 +118,7 @@ async def test_release_is_given_up_when_it_hangs_while_loading(machine: Machine)
         supervisor._patience = replace(PATIENT, ready_seconds=0.05)
         supervisor.switch(NEW)
         await serves(supervisor, OLD)
-        assert "no sign within" in supervisor.look().went_back
+        assert "no response within" in supervisor.look().went_back
 
 
 async def test_order_is_dropped_without_a_stop_when_it_is_taken_back_during_the_load(machine: Machine) -> None:
@@ -194,7 +194,7 @@ async def test_node_returns_to_the_new_release_when_the_old_one_refuses_the_data
         await serves(supervisor, NEW)
         os.kill(machine.pid(), signal.SIGKILL)
         await serves(supervisor, NEW, crashes=4)
-        assert "; then 1.0.0 ended 3 times" in supervisor.look().went_back
+        assert "; then 1.0.0 crashed 3 times" in supervisor.look().went_back
 
 
 async def test_daemon_is_killed_when_it_does_not_stop_in_time(machine: Machine) -> None:
@@ -247,7 +247,7 @@ async def test_node_goes_back_although_its_disk_is_full(machine: Machine, monkey
 async def test_slot_cannot_be_removed_while_its_daemon_runs(machine: Machine) -> None:
     async with supervising(machine) as supervisor:
         await serves(supervisor, OLD)
-        with pytest.raises(SafetyRefused, match="a process runs from"):
+        with pytest.raises(SafetyRefused, match="a process is running from"):
             machine.release_dir.remove(OLD)
     machine.release_dir.remove(OLD)
 
