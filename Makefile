@@ -276,7 +276,7 @@ image: ## build the container image REPOSITORY:RELEASE
 		--build-arg RELEASE="$$release" --build-arg REVISION="$$(git rev-parse HEAD)" $(if $(BASE),--build-arg BASE="$(BASE)") .
 
 helm: $(READY) ## lint and test the Helm chart, and pack it into dist/
-	@command -v helm > /dev/null || { echo "helm is needed (docs/development.md, \"Tests\")"; exit 2; }
+	@command -v helm > /dev/null || { echo "helm is needed (docs/testing.md)"; exit 2; }
 	helm lint --strict --kube-version 1.30.0 deploy/helm/dwd
 	$(CAMPAIGN) -rs tests/kubernetes
 	helm package --destination dist deploy/helm/dwd

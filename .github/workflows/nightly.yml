@@ -1,4 +1,4 @@
-# The long tests. docs/development.md describes each of them.
+# The long tests. docs/testing.md describes each of them.
 name: nightly
 
 on:
@@ -27,7 +27,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends \
-            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql-client prometheus radosgw \
+            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql prometheus radosgw \
             rclone rsyslog rsyslog-gnutls rsyslog-openssl
           sudo systemctl stop haproxy prometheus
       - uses: mamba-org/setup-micromamba@v2
