@@ -27,7 +27,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends \
-            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql prometheus radosgw \
+            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql-client prometheus radosgw \
             rclone rsyslog rsyslog-gnutls rsyslog-openssl
           sudo systemctl stop haproxy prometheus
       - uses: mamba-org/setup-micromamba@v2
