@@ -19,7 +19,14 @@ THEME = {
     "font": False,  # the site loads nothing from other hosts
     "features": ["content.code.copy", "navigation.footer", "navigation.top", "search.highlight"],
 }
-EXTENSIONS = ["tables", "pymdownx.highlight", "pymdownx.superfences", {"toc": {"permalink": True, "toc_depth": 3}}]
+EXTENSIONS = [
+    "admonition",
+    "tables",
+    "pymdownx.superfences",
+    "pymdownx.highlight",
+    {"toc": {"permalink": True, "toc_depth": 3}},
+]
+_WARNING = re.compile(r"^> \*\*Warning:\*\* (.*(?:\n>.*)*)", re.MULTILINE)
 _LINK = re.compile(r"\[([^\]]*)\]\(([^)#:\s]+)(#[^)]*)?\)")
 
 
@@ -66,7 +73,8 @@ def _write_page(root: Path, source: Path, pages: Path) -> None:
     page.parent.mkdir(parents=True, exist_ok=True)
     page.touch()  # pages may link to each other
     if source.suffix == ".md":
-        page.write_text(_LINK.sub(relinked, source.read_text()))
+        text = _LINK.sub(relinked, source.read_text())
+        page.write_text(_WARNING.sub(lambda quote: "!!! warning\n    " + quote[1].replace("\n>", "\n   "), text))
     else:
         page.write_text(f"# {source.relative_to(root)}\n\n````{source.suffix[1:]}\n{source.read_text()}````\n")
 
