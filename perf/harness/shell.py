@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 _ENDED = re.compile(rb"\x1e(\d+)\x1e")
-_QUESTION = re.compile(rb"(?:\[y/N\]|Type (\S+) to go on:) $")
+_QUESTION = re.compile(rb"(?:\[y/N\]|Type (\S+) to continue:) $")
 _ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 

@@ -62,13 +62,13 @@ def window(browser: Browser, three: Cluster) -> Iterator[Window]:
 def test_two_tabs_show_each_others_changes_and_sign_out_together(window: Window) -> None:
     first, second = window.tab, window.new_tab("/ui/alerts")
     first.goto("/ui/alerts")
-    first.get_by_label("Why").fill(MARKUP_KEY)
+    first.get_by_label("Comment").fill(MARKUP_KEY)
     first.get_by_label("Matchers", exact=True).fill("node=n9")
-    first.get_by_label("Why").press("Enter")
-    expect(first.locator("#toasts")).to_contain_text("lasts for 2 h")
+    first.get_by_label("Comment").press("Enter")
+    expect(first.locator("#toasts")).to_contain_text("was created for 2 h")
     expect(second.locator("#part-silences")).to_contain_text(MARKUP_KEY)
     second.get_by_role("button", name="End now").click()
-    expect(first.locator("#part-silences")).to_contain_text("Nothing is silenced")
+    expect(first.locator("#part-silences")).to_contain_text("No silences")
     first.get_by_role("button", name="Sign out").click()
     expect(first.locator("h1")).to_have_text("Sign in to the console")
     expect(second.locator("#outage")).to_contain_text("you signed out")
@@ -80,7 +80,7 @@ def test_two_tabs_show_each_others_changes_and_sign_out_together(window: Window)
 def test_keyboard_reaches_the_content_and_the_theme_is_kept(window: Window) -> None:
     tab = window.tab
     tab.keyboard.press("Tab")
-    expect(tab.get_by_role("link", name="Skip to the content")).to_be_focused()
+    expect(tab.get_by_role("link", name="Skip to content")).to_be_focused()
     tab.keyboard.press("Enter")
     expect(tab.locator("main")).to_be_focused()
     for _ in ("light", "dark"):

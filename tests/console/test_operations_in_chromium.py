@@ -85,17 +85,17 @@ def test_upload_shows_its_progress_and_a_download_runs_nothing(window: Window, t
     assert tab.evaluate("localStorage.getItem('ran')") is None
     assert flaws(tab, "upload") + window.complaints == []
     tab.locator("[type=file]").set_input_files(tmp_path / "trap.svg")
-    expect(tab.locator("#upload li[data-state=bad]")).to_contain_text("Allow replacing it")
+    expect(tab.locator("#upload li[data-state=bad]")).to_contain_text("Select the option to replace existing objects")
 
 
 def test_version_is_restored_and_shared(window: Window, world: Federation) -> None:
     for text in (b"the good one", b"a mistake"):
         world.s3["eu"].put_object(Bucket="documents", Key="2026/offer.txt", Body=text, Metadata={"author": "ana"})
     tab = window.new_tab(url("buckets", "documents", "object", key="2026/offer.txt"))
-    assert "Every version stays" in confirm(tab, "Restore")
+    assert "All versions are kept" in confirm(tab, "Restore")
     expect(tab.locator("#part-versions tbody tr")).to_have_count(3)
-    tab.get_by_role("button", name="Make a link").click()
-    expect(tab.locator("#shared")).to_contain_text("It lasts until")
+    tab.get_by_role("button", name="Create link").click()
+    expect(tab.locator("#shared")).to_contain_text("The link is valid until")
     assert window.context.request.get(tab.locator("#shared code").inner_text()).body() == b"the good one"
     assert flaws(tab, "object") + window.complaints == []
 
@@ -106,7 +106,7 @@ def test_partition_is_shown_and_its_conflicts_are_resolved(window: Window, world
         for region, item in (("us", "coffee"), ("eu", "biscuits")):
             for key in ("carts/4711.json", "carts/<i>4712.json"):
                 world.s3[region].put_object(Bucket="shop", Key=key, Body=CART.format(item).encode())
-        expect(tab.locator("#part-health")).to_contain_text("silent")
+        expect(tab.locator("#part-health")).to_contain_text("unreachable")
         expect(tab.locator("#part-trend figure")).to_be_visible()
         tab.reload()
         problems = flaws(tab, "regions apart")
@@ -119,14 +119,14 @@ def test_partition_is_shown_and_its_conflicts_are_resolved(window: Window, world
     with tab.expect_download() as saving:
         tab.get_by_role("link", name="Download").last.click()
     assert b"coffee" in Path(saving.value.path()).read_bytes()
-    assert "all regions" in confirm(tab, "Keep what lost")
+    assert "all regions" in confirm(tab, "Keep conflicting version")
     expect(tab.locator("#toasts")).to_contain_text("kept loser")
     world.arrives("us", "shop", "carts/4711.json", CART.format("coffee").encode())
     assert problems + window.complaints == []
     tab.get_by_role("link", name="carts/<i>4712.json").click()
     wait_live(tab)
     world.s3["eu"].put_object(Bucket="shop", Key="carts/<i>4712.json", Body=b"written after the person looked")
-    confirm(tab, "Keep what lost")
+    confirm(tab, "Keep conflicting version")
     expect(tab.locator("#toasts .bad")).to_be_visible()
     assert world.read("eu", "shop", "carts/<i>4712.json") == b"written after the person looked"
 
@@ -141,10 +141,10 @@ def test_run_is_approved_by_another_person_and_a_job_is_cancelled(
     tab = window.new_tab("/ui/runbooks/incident-opening")
     tab.get_by_label("title").fill("Checkout is slow")
     problems = flaws(tab, "runbook")
-    tab.get_by_role("button", name="Make a dry run").click()
+    tab.get_by_role("button", name="Start a dry run").click()
     expect(tab.get_by_role("heading", level=1)).to_have_text("Dry run of incident-opening")
     problems += flaws(tab, "dry run")
-    confirm(tab, "Run it")
+    confirm(tab, "Run")
     expect(tab.get_by_role("button", name="critical")).to_be_visible()
     problems += flaws(tab, "run")
     tab.goto(tab.url.replace("runbooks/runs", "jobs"))
@@ -156,12 +156,12 @@ def test_run_is_approved_by_another_person_and_a_job_is_cancelled(
 
     world.dwctl("eu", "operator", "add", "bob", "--role", "admin", "--out", str(tmp_path / "bob")).good()
     as_bob = ("--yes", "--no-wait", "--context", str(tmp_path / "bob"))
-    for verdict, end in (("Refuse", "failed"), ("Approve", "done")):
+    for verdict, end in (("Reject", "failed"), ("Approve", "done")):
         job = world.dwctl("eu", "runbook", "run", "key-rotation", *as_bob).good().json["job"]
         tab.goto(url("runbooks", "runs", job))
         expect(tab.get_by_role("button", name=verdict)).to_be_visible()
         problems += flaws(tab, "approval") if verdict == "Approve" else []
-        assert "Replace version" in confirm(tab, verdict)
+        assert "Replace key version" in confirm(tab, verdict)
         expect(tab.locator("#part-steps .badge").first).to_have_text(end)
     job = world.dwctl("eu", "runbook", "run", "incident-opening", "title=Disks", *as_bob).good().json["job"]
     tab.goto(url("runbooks", "runs", job))
@@ -182,7 +182,7 @@ def test_backup_and_drill_start_from_their_plans(window: Window, world: Federati
         problems += flaws(tab, "plan") if button == "Run" else []
         tab.get_by_role("button", name="Start this job").click()
         expect(tab.locator("#part-progress .badge").first).to_have_text("done", timeout=300_000)
-    tab.get_by_role("link", name="See the report").click()
+    tab.get_by_role("link", name="View report").click()
     problems += flaws(tab, "drill")
     with tab.expect_download() as saving:
         tab.get_by_role("link", name="PDF").click()

@@ -68,7 +68,7 @@ def test_shards_take_new_blocks_and_a_node_leads_nothing_when_its_clock_is_a_day
     world.set_clocks({victim: DAY_MS})
     try:
         until("a block is taken", lambda: asyncio.run(put(1)))
-        until("it says why it does not lead", lambda: any(f"node {victim}: its clock is 86" in r for r in reasons()))
+        until("it says why it does not lead", lambda: any(f"node {victim}: clock is 86" in r for r in reasons()))
         until("another one leads", lambda: world.leader() != victim)
         until("a block is taken with another leader", lambda: asyncio.run(put(2)))
         until("it leads nothing", lambda: all(group.leader != world.id(victim) for group in status().groups))

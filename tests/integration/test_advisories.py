@@ -59,5 +59,5 @@ def test_nodes_scan_themselves_alert_and_a_dead_one_is_unknown(
     ran = cluster.dwctl(
         "security", "scan", "--nodes", "--db", str(database), "--public-key", PUBLIC_KEY, "--out", str(sbom)
     )
-    assert (ran.code, ran.json["doubts"]) == (5, ["n3 did not report its components: it does not answer"])
+    assert (ran.code, ran.json["doubts"]) == (5, ["n3 did not report its components: the node is unreachable"])
     assert json.loads(sbom.read_text())["metadata"]["properties"][0]["value"] == ran.json["doubts"][0]

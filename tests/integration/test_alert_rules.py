@@ -400,7 +400,7 @@ def test_outbox_raises_an_alert_before_it_loses_events(alerts: AlertWatch) -> No
     configure(NotificationConfiguration={"TopicConfigurations": [topic]})
     cluster.put("told", body=b"x", times=18)
     alerts.fires("NotificationOutboxFilling")
-    assert "has lost events" not in cluster.log("n1")
+    assert "outbox is full: events dropped" not in cluster.log("n1")
     alerts.fires("NotificationsDropped", partial(cluster.put, "told", body=b"x", times=10))
     configure(NotificationConfiguration={})
     alerts.do("remote", "remove", "hook", "--yes")

@@ -57,7 +57,7 @@ def test_bucket_refuses_plain_http_and_what_cannot_be_tried_is_not_assessed(clus
     with bucket(cluster, "guarded") as name:
         scope = ("hipaa", "--bucket", name)
         missing = " ".join(cluster.dwctl("compliance", "enable", *scope, "--dry-run").good().json["missing"])
-        assert all(word in missing for word in ("no TLS", "does not encrypt", "nobody has a grant"))
+        assert all(word in missing for word in ("no TLS", "encryption is off", "no grants exist"))
         cluster.dwctl("bucket", "set", name, "--encryption", "on").good()  # a violation would alert in later tests
         try:
             found = states(cluster, "enable", *scope, "--yes")
@@ -109,7 +109,7 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
         db.execute("UPDATE settings SET value = '15m' WHERE name = 'compliance.logoff'")
     cluster.act("start", "n1")
     until("it is found", lambda: states(cluster, "status")["operations.changes"]["state"] == "violated", seconds=120)
-    assert re.match("on n1, .* changed by hand", states(cluster, "status")["operations.changes"]["why"])
+    assert re.match("on n1, .* edited directly", states(cluster, "status")["operations.changes"]["why"])
     until("it alerts", lambda: "ComplianceViolated" in dwctl("alert", "list").out)
 
 

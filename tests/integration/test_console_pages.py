@@ -125,7 +125,7 @@ def test_restore_brings_a_version_back_unless_the_object_has_changed(admin: Visi
         page = url("buckets", name, "object", key="doc")
         seen = sound(admin, page)
         assert seen.html.count('value="restore"') == 1
-        assert "does not get the ACL, retention or legal hold" in seen.html
+        assert "does not inherit the ACL, retention or legal hold" in seen.html
         form = {"action": "restore", "version": field(seen, "version"), "seen": field(seen, "seen")}
         assert admin.post(page, **form).status == 200
         restored = s3.get_object(Bucket=name, Key="doc")
@@ -197,20 +197,20 @@ def test_pages_say_what_they_show_or_which_command_fills_them(admin: Visitor) ->
         "/ui/placement": "dwctl object locate",
         "/ui/conflicts": "dwctl region init",
         "/ui/regions": "dwctl region init",
-        "/ui/healing": "One loss from unreadable",
+        "/ui/healing": "One failure from unreadable",
         "/ui/consensus": "control",
         "/ui/consensus/0": "voter",
         shard: "Load and forecast",
         "/ui/backups": "corruption",
         "/ui/runbooks": "region-failover",
-        "/ui/runbooks/node-replacement": "Make a dry run",
-        "/ui/events/e1": "From its first cause",
+        "/ui/runbooks/node-replacement": "Start a dry run",
+        "/ui/events/e1": "Causes and effects",
         "/ui/settings?find=nothing-like-it": "dwctl settings list",
         next(one for one in sound(admin, "/ui/settings").links if "/settings/" in one): "dwctl settings set",
     }
     for address, words in expected.items():
         assert words in sound(admin, address).text, address
-    assert admin.post("/ui/healing", action="retry").json["message"].startswith("Trying")
+    assert admin.post("/ui/healing", action="retry").json["message"].startswith("Retrying")
 
 
 def test_nonsense_in_an_address_gets_a_typed_error(admin: Visitor, name: str) -> None:

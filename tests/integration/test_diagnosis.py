@@ -102,11 +102,11 @@ def test_doctor_finds_the_five_when_five_misconfigurations_are_planted(make_clus
     assert cluster.dwctl("doctor", "--skip", "nothing").json["error"]["code"] == "doctor.no_check"
     misconfigure.plant(folder)
     found = until("the five are found", lambda: (now := faults(cluster)).keys() == misconfigure.PLANTED.keys() and now)
-    assert found["clock"].startswith(("n2: its clock is 42.", "n2: its clock is 41."))
-    assert found["descriptors"].startswith("n3: it may have 1,024 descriptors")
+    assert found["clock"].startswith(("n2: the clock is 42.", "n2: the clock is 41."))
+    assert found["descriptors"].startswith("n3: the limit is 1,024 file descriptors")
     assert found["settings-differ"] == "raft.lease_reads: false on n1, n2; true on n3"
     assert found["paused-worker"] == "n1: blocks.repair is paused"
-    assert found["no-redundancy"].startswith(f"bucket {misconfigure.BUCKET}: its profile none")
+    assert found["no-redundancy"].startswith(f"bucket {misconfigure.BUCKET}: profile none")
     assert cluster.dwctl("doctor").code == 1
     misconfigure.mend(folder)
     until("nothing is found", lambda: faults(cluster) == {})
@@ -137,7 +137,7 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
 
     n1, n2, n3 = (faulty.node(name)["id"] for name in faulty.names)
     faulty.obey(cut=[[n2, n3]])
-    until("the cut is found", lambda: "n2: it reaches n3 only through n1" in faults(faulty).get("broken-link", ""))
+    until("the cut is found", lambda: "n2: can reach n3 only through n1" in faults(faulty).get("broken-link", ""))
     links = {node["node"]: node["links"] for node in faulty.dwctl("node", "links").good().json["nodes"]}
     assert [(one["to"], one["state"], one["via"]) for one in links["n2"]] == [
         ("n1", "direct", ""),
@@ -150,7 +150,7 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
     faulty.obey()
     faulty.act("kill", "n2")
     faulty.act("pause", "n3")
-    until("the lost quorum is found", lambda: "1 of its 3 voters answer" in faults(faulty).get("no-leader", ""))
+    until("the lost quorum is found", lambda: "1 of 3 voters are reachable" in faults(faulty).get("no-leader", ""))
     manifest, files = bundle("alone")
     assert {"nodes/n2/log.jsonl", "nodes/n3/log.jsonl"} <= {one["name"] for one in manifest["missing"]}
     assert {"nodes/n1/log.jsonl", "doctor.txt", "status.txt"} <= files.keys()
@@ -173,7 +173,7 @@ def test_top_wakes_no_shard_and_outlives_its_node(
         screen.process.send_signal(signal.SIGCONT)
         screen.shows("^ 1 +asleep")
         os.kill(live_pid(DevFolder(root=cluster.root), "n1"), signal.SIGSTOP)
-        screen.shows("not up to date")
+        screen.shows("out of date")
         screen.press("?")
         screen.shows("─ keys ─")
         screen.press("?")

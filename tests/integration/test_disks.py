@@ -108,7 +108,7 @@ def test_node_catches_up_when_its_data_directory_is_an_old_copy(
     shutil.copytree(copy, cluster.data(node), dirs_exist_ok=True)
     with cluster.logged(node) as said:
         cluster.act("start", node)
-        until("the node says that its data is old", lambda: "older copy" in said())
+        until("the node says that its data is old", lambda: "is older than the one this node last used" in said())
         check(cluster, stored)
 
 
@@ -130,7 +130,7 @@ def test_node_goes_on_when_the_last_batch_of_its_log_is_torn(cluster: Cluster, s
     more(cluster, stored, "torn")
     with cluster.logged(node) as said:
         cluster.act("start", node)
-        until("the tear is said aloud", lambda: "log damaged" in said())
+        until("the tear is said aloud", lambda: "log is corrupt" in said())
         check(cluster, stored)
 
 
@@ -145,7 +145,7 @@ def test_replica_is_seeded_anew_when_bits_flip_inside_its_log(cluster: Cluster, 
     flip(log, next(n for n, byte in enumerate(log.read_bytes()) if n > content_at and byte))  # batches are padded
     with cluster.logged(node) as said:
         cluster.act("start", node)
-        until("the damage is said aloud", lambda: "log damaged" in said())
+        until("the damage is said aloud", lambda: "log is corrupt" in said())
         check(cluster, stored)
     until("the damaged replica is no member", lambda: replicas - replicas_in(cluster))
 

@@ -52,7 +52,7 @@ def test_scratch_drill_passes_and_leaves_nothing(make_cluster: Make, scenario: s
 def test_real_node_is_refused_when_the_cluster_cannot_spare_it(make_cluster: Make) -> None:
     cluster = make_cluster(3)
     words = ("drill", "run", "node-loss", "--node", "n3", "--force", "--dry-run")
-    until("the refusal", lambda: "cannot spare n3" in cluster.dwctl(*words).err)
+    until("the refusal", lambda: "cannot safely drain n3" in cluster.dwctl(*words).err)
 
 
 def test_restores_pass_until_the_repository_is_damaged(make_cluster: Make, tmp_path: Path) -> None:

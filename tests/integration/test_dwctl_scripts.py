@@ -72,7 +72,7 @@ def test_the_second_of_two_operators_is_told_who_came_first(dwctl: Dwctl, tmp_pa
             "the nodes know the operator", lambda: (r := dwctl(f"{start} --context {tmp_path}")).code != 7 and r
         )
         assert (second.code, second.json["error"]["fields"]) == (8, {"job": job})
-        assert "operator/operator has started" in second.json["error"]["message"]
+        assert "operator/operator has already started" in second.json["error"]["message"]
         assert dwctl(f"job watch {job} --timeout 0s").code == 6
     finally:
         dwctl(f"job cancel {job} --yes")

@@ -102,7 +102,7 @@ def _lose_the_first_node(cluster: Faulty, token: str) -> None:
     until("the election is told", lambda: [e for e in events(cluster, "--shard", "1") if e["cause"] == down])
     assert "group.elected" in [one["kind"] for one in rest(cluster, "n2", token, f"events/{down}")["effects"]]
     told = rest(cluster, "n2", token, "why/photos/a/b")
-    assert "less redundancy" in told["standing"]
+    assert "readable but degraded" in told["standing"]
     assert down in [one["id"] for one in told["events"]]
     cluster.begin("n1")
     cluster.wait_healthy()

@@ -152,7 +152,7 @@ def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is
         until("the data is marked", lambda: json.loads((node.data / "node.json").read_text())["format"] != 1)
         joined = newcomer.dwd("join", "-", stdin=node.dwctl("node", "join-token").good().json["token"] + "\n")
         assert joined.code
-        assert f"the cluster is finalised at dwd {THIS_SERIES.name}" in joined.err
+        assert f"the cluster is finalized at dwd {THIS_SERIES.name}" in joined.err
     node.source = tagged
     before = {path: path.stat().st_mtime_ns for path in node.data.rglob("*")}
     refused = node.dwd("run")

@@ -40,7 +40,7 @@ def answer(s3: Any) -> str:
 
 def says_full(log: str) -> bool:
     """Whichever meets the full disk first, the log or the state, says so."""
-    return "disk is full" in log or "cannot apply for now" in log
+    return "disk is full" in log or "temporarily unable to apply" in log
 
 
 def keep_dwctl_from(cluster: Faulty, name: str) -> None:

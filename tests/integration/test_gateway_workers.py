@@ -120,7 +120,7 @@ def test_node_serves_on_when_its_worker_is_killed_wedged_or_upgraded(node: Node,
     with node.daemon() as daemon:
         node.wait_ready(daemon)
         target = signed(stocked(node))
-        for harm, why in ((signal.SIGKILL, "signal 9"), (signal.SIGSTOP, "no answer for 6 s")):
+        for harm, why in ((signal.SIGKILL, "signal 9"), (signal.SIGSTOP, "did not respond for 6 s")):
             os.kill(workers(node)[0]["pid"], harm)
             assert statuses(node, target) == {200: 20}
             wait_replaced(node, why)

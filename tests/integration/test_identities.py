@@ -60,7 +60,7 @@ def test_a_cluster_whose_certificates_all_ran_out_serves_again(three: Faulty, mo
     s3.put_object(Bucket="kept", Key="k", Body=content("k", BYTES))
     config = {name: str(three.config(name)) for name in three.names}
     valid = dwd("recover-identity", "--config", config["n1"])
-    assert (valid.code, "another dwd uses" in valid.err) == (8, True), "the daemon runs"
+    assert (valid.code, "another dwd process is using" in valid.err) == (8, True), "the daemon runs"
     three.act("stop", *three.names)
     valid = dwd("recover-identity", "--config", config["n1"])
     assert (valid.code, "nothing to recover" in valid.err) == (8, True), valid.err

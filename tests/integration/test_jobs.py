@@ -16,7 +16,7 @@ from tests.integration.harness import Cluster, until
 
 TRIES = 4
 LOOKS, LOOK_SECONDS = 12_000, 0.005
-TAKEN = re.compile(rb'"job":"(j[0-9]+)","kind":"cluster.verify"[^\n]*"job taken"')
+TAKEN = re.compile(rb'"job":"(j[0-9]+)","kind":"cluster.verify"[^\n]*"job lease acquired"')
 
 
 def begun(cluster: Cluster) -> str:

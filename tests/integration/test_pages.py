@@ -162,7 +162,8 @@ def test_pages_about_channels_work_as_they_are_written(machines: Machines, tmp_p
         until(
             "control keeps records",
             lambda: (
-                "sends to" in machines.run(f"dwctl alert channels add chat slack --url-file chat.url {local} || true")
+                "channel chat sends"
+                in machines.run(f"dwctl alert channels add chat slack --url-file chat.url {local} || true")
             ),
         )
         machines.run("dwctl alert channels remove chat --yes")
@@ -225,7 +226,7 @@ def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
     machines.run("dwctl user create alice && dwctl user create bob")
     assert "bob" in Reader(machines, "review-access").through()
     assert "closed" in Reader(machines, "record-an-incident").through()
-    assert "is signed by that key" in Reader(machines, "prepare-an-audit").through()
+    assert "is signed by the specified key" in Reader(machines, "prepare-an-audit").through()
 
 
 def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:

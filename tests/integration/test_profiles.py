@@ -38,7 +38,9 @@ def test_a_bucket_changes_its_profile_while_clients_read_and_write(cluster: Clus
             "replica-3",
         )
         again = set_profile(cluster, name, "replica-3")
-        assert str(again["result"]).startswith("0 blocks"), "all that was there, and all that came, is as it should be"
+        assert str(again["result"]).startswith("re-encoded 0 blocks"), (
+            "all that was there, and all that came, is as it should be"
+        )
 
 
 def test_what_the_cluster_cannot_hold_is_refused_and_says_what_is_missing(cluster: Cluster) -> None:
@@ -84,7 +86,7 @@ def test_a_bucket_is_stored_anew_when_the_nodes_that_run_the_job_are_killed(
         load.check()
         verify(cluster, name, sizes)
         again = set_profile(cluster, name, "rs-3-2")
-        assert str(again["result"]).startswith("0 blocks")
+        assert str(again["result"]).startswith("re-encoded 0 blocks")
 
 
 def running_on(cluster: Cluster, job: str) -> str:

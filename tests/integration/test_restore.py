@@ -53,7 +53,9 @@ def test_new_cluster_serves_the_instant_to_the_old_keys(make_cluster: Callable[.
 
     up = ("dev", "up", "--nodes", "1", "--shards", "2", "--dir", str(new.root), "--from-backup", "s3://vault/a")
     try:
-        assert "cannot be restored" in new.dwctl(*up, "--identity", identity, "--at", "2020-01-01T00:00:00Z").err
+        assert (
+            "cannot restore to that time" in new.dwctl(*up, "--identity", identity, "--at", "2020-01-01T00:00:00Z").err
+        )
         made = new.dwctl(*up, "--identity", identity, "--at", at).good().json
         s3 = client(made["s3"]["endpoint"], keys)
         assert [s3.get_object(Bucket="photos", Key=k)["Body"].read() for k in ("note", "large")] == [b"before", large]

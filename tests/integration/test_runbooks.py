@@ -166,7 +166,7 @@ def test_region_is_failed_over_and_back(tmp_path: Path) -> None:
         shown = until(
             "it can", lambda: eu.dwctl("runbook", "run", "region-failover", "--dry-run", json_out=False).good()
         )
-        assert "eu holds writes until us has them all" in shown.out
+        assert "eu pauses new writes until us has caught up" in shown.out
         assert not eu.dwctl("failover", "history").good().json["failovers"]
         executed(eu, "region-failover", ALONE)
         executed(eu, "region-failback", ALONE)

@@ -144,7 +144,7 @@ def test_risky_job_and_rebalancing_wait_for_a_budget_whose_alert_fires(
     cluster.act("start", "n3")
     cluster.wait_healthy()
     until("its alert fires", lambda: "dwctl slo explain exposure" in cluster.dwctl("alert", "list").good().out)
-    assert "risky jobs wait" in str(cluster.dwctl("slo", "status").good().json["notes"])
+    assert "risky jobs are waiting" in str(cluster.dwctl("slo", "status").good().json["notes"])
 
     fourth = Node(tmp_path / "n4", "n4", extra="[blocks]\nlayout_settle_seconds = 0.5\n")
     fourth.dwd("join", "-", stdin=cluster.dwctl("node", "join-token").good().json["token"] + "\n").good()
@@ -198,7 +198,7 @@ def test_report_is_sent_by_itself_after_the_months_end(lone: Faulty, tmp_path: P
 
         until("the report arrives", reported)
         message = hook.taken[0]
-    assert message["title"].startswith(f"Service levels of {now:%Y-%m}")
+    assert message["title"].startswith(f"Service levels for {now:%Y-%m}")
     assert base64.b64decode(message["attachments"][0]["base64"]).startswith(b"%PDF")
     assert lone.dwctl("slo", "report", "--list").good().json["months"] == [f"{now:%Y-%m}"]
     assert r"new \<b\>switches" in lone.dwctl("slo", "report", "--month", "last").good().json["markdown"]

@@ -80,5 +80,5 @@ def test_daemon_keeps_serving_when_the_other_release_refuses_the_settings(superv
     settings = supervised.config("n1")
     settings.write_text(settings.read_text().replace("[s3]", NEW_SETTING))
     assert "signature_v2" in slot(supervised, "activate", TAGGED).err
-    assert f"{TAGGED} could not load: exit code 2" in slot(supervised, "activate", TAGGED, "--force").err
+    assert f"{TAGGED} failed to load: exit code 2" in slot(supervised, "activate", TAGGED, "--force").err
     assert [listed(supervised)[key] for key in ("active", "pid")] == [THIS, daemon]

@@ -423,7 +423,7 @@ def test_a_table_that_is_dropped_in_mid_query_gives_all_rows_or_an_error(
             assert target.s3("mallory", "DELETE", f"/{path}").status == 204
         found = outcome(row[:1] for row in rows)
     if with_files and isinstance(found, Refused):
-        assert "was deleted while the query read it" in str(found)
+        assert "was deleted while the query was reading it" in str(found)
     else:
         assert (len(found) + 1, sum(int(n) for (n,) in found)) == (20 * lying_files.ROWS, 20 * lying_files.SUM)
     assert state_of(ask(door, "from parts")) == "42P01"

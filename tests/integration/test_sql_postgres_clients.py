@@ -74,7 +74,7 @@ def test_psycopg_reads_named_cursors(shop: Cluster, *, binary: bool) -> None:
 def test_each_statement_of_a_text_is_checked_and_recorded(shop: Cluster) -> None:
     text = f"select 1 marked_a, '{'x' * 5000}'; copy (select 1 as marked_b; drop table t) to stdout; select 3 marked_c"
     with psycopg.connect(**login(shop), autocommit=True) as connection:
-        with pytest.raises(psycopg.errors.SyntaxError, match="second statement"):
+        with pytest.raises(psycopg.errors.SyntaxError, match="multiple statements"):
             connection.execute(text.encode())
         with pytest.raises(psycopg.errors.InsufficientPrivilege, match="injection"):
             connection.execute("select 1 from sales where item = 'x'; set dwd.purpose = care; --'")

@@ -176,7 +176,7 @@ def test_node_serves_what_it_can_when_a_device_directory_is_missing(node: Node, 
     with node.daemon() as daemon:
         node.wait_ready(daemon)
         until("the lost device is shown", lambda: shown()["state"] == "failed")
-        assert f"{disk} is gone" in shown()["reason"]
+        assert f"{disk} is missing" in shown()["reason"]
         assert not disk.exists(), "a missing disk's place was written to"
         assert daemon.end() == 0
 
@@ -186,12 +186,12 @@ def test_only_node_serves_an_older_copy_of_its_data_and_says_so(node: Node, tmp_
     shutil.copytree(node.data, tmp_path / "copy")
     with node.daemon() as daemon:
         node.wait_ready(daemon)
-        assert "older copy" not in daemon.text()
+        assert "is older than the one this node last used" not in daemon.text()
         assert daemon.end() == 0
     shutil.rmtree(node.data)
     shutil.copytree(tmp_path / "copy", node.data)
     with node.daemon() as daemon:
         node.wait_ready(daemon)
-        assert "older copy" in daemon.text()
+        assert "is older than the one this node last used" in daemon.text()
         assert node.dwctl("bucket", "create", "restored").code == 0
         assert daemon.end() == 0

@@ -59,7 +59,7 @@ def mended(cluster: Cluster, name: str, tells: Callable[[], str]) -> None:
     def look() -> bool:
         assert FLIPPED not in etags(cluster, name)
         assert replica(cluster, name)["own"]["quarantined"] == ""
-        return "out of quarantine" in tells()
+        return "released from quarantine" in tells()
 
     until(f"{name} to be re-seeded", look, seconds=MEND_SECONDS)
     assert "scan found corrupt metadata rows" in tells()

@@ -37,7 +37,7 @@ def test_one_racer_wins_and_nothing_is_lost_with_a_region(tmp_path: Path) -> Non
         bucket = partial(world.dwctl, "eu", "geo", "bucket", world.bucket(BUCKET))
         bucket("--consistency", "strong", "--survive", "region").good()
         until("the bucket is strong", lambda: bucket().good().json["strong"]["state"] == "active")
-        assert "eu, us, ap (2 decide)" in bucket(json_out=False).out
+        assert "eu, us, ap (quorum 2)" in bucket(json_out=False).out
         written: dict[str, bytes] = {}
         for size in (100, 101, 102, 100_000, 5 * MIB):
             key, condition = str(size), {"IfNoneMatch": "*"}
@@ -56,7 +56,7 @@ def test_one_racer_wins_and_nothing_is_lost_with_a_region(tmp_path: Path) -> Non
         world.dev("kill", "us")
         assert [one["Key"] for one in eu.list_objects_v2(Bucket=BUCKET)["Contents"]] == sorted(written)
         assert all(world.read("eu", BUCKET, key) == body for key, body in written.items())
-        with pytest.raises(ClientError, match="no second region took the bytes"):
+        with pytest.raises(ClientError, match="no second region stored the data"):
             eu.put_object(Bucket=BUCKET, Key="copy", Body=b"refused")
         world.dwctl("eu", "failover", "region", "us", "--unplanned", "--reason", "killed", "--yes").good()
         eu.put_object(Bucket=BUCKET, Key="copy", Body=b"alone")
@@ -85,7 +85,7 @@ def test_a_region_with_old_disks_undoes_no_write(tmp_path: Path) -> None:
         world.cut("eu")
         world.heal("us", "ap")
         world.dev("start", "us")
-        until("us says why it waits", lambda: "it waits for eu" in bucket(json_out=False).out)
+        until("us says why it waits", lambda: "waiting for eu" in bucket(json_out=False).out)
         with pytest.raises(ClientError, match="must relearn its votes"):
             world.s3["us"].get_object(Bucket=BUCKET, Key="k")
         world.heal()

@@ -51,7 +51,7 @@ def test_a_node_that_is_failed_over_leads_nothing_and_serves_nobody_until_it_ret
     name = cluster.leader()
     try:
         done = cluster.dwctl("failover", "node", name, "--drain", "0s", "--yes").good().json
-        assert done["result"].startswith(f"{name} may be switched off")
+        assert done["result"].startswith(f"{name} can be shut down")
         assert name not in leaders(cluster)
         assert doors(cluster, name) == (503, 503, 503)
         tree = cluster.dwctl("topology", "tree", "--down-to", "node").good().json["domains"]

@@ -89,7 +89,7 @@ def test_acts_wait_on_disk_without_a_quorum_and_strict_access_is_refused(make_cl
     def refused() -> bool:
         with pytest.raises(ClientError, match=r"ServiceUnavailable|SlowDown"):
             put(cluster, "n2", "strict", "refused")
-        return any("n2 cannot reach the audit trail" in reason for reason in cluster.status()["reasons"])
+        return any("n2 cannot reach the audit log" in reason for reason in cluster.status()["reasons"])
 
     until("n2 says that it cannot reach the trail", refused)
     until("control and the shard have leaders", lambda: cluster.status()["health"] == "degraded")

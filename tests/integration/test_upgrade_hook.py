@@ -24,7 +24,7 @@ def test_hook_switches_every_node_there_and_back(tmp_path: Path, monkeypatch: py
     with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
         lab.ask("upgrade", "start", CRASHING, "--soak", "30s", *QUICKLY)
         assert set(lab.releases().values()) == {CRASHING}
-        assert "showed no fault" in str(lab.upgrade())
+        assert "showed no problems" in str(lab.upgrade())
         lab.ask("upgrade", "rollback", "--yes")
         assert set(lab.releases().values()) == {THIS}
     assert set(calls.read_text().splitlines()) == {f"{name} {one}" for name in lab.names for one in (THIS, CRASHING)}

@@ -47,7 +47,7 @@ def require_unknown_key_blocks(lab: Lab) -> None:
     error = lab.ask("upgrade", "start", THIS, *ADDED["start"], code=4)["error"]
     lab.config("n3").write_text(before)
     assert error["fields"]["checks"] == "configuration", error
-    assert re.search(r"n3: .*teleport: no such section", error["message"]), error
+    assert re.search(r"n3: .*teleport: unknown section", error["message"]), error
 
 
 def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:

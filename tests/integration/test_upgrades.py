@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 import zipfile
 from contextlib import closing, suppress
@@ -84,7 +85,7 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         restart(lab, "n2")
         refused = lab.activate("n2", TAGGED, check=False)
         assert refused.returncode
-        assert "finalised" in refused.stderr
+        assert re.search("finali[sz]ed", refused.stderr)  # the tagged release has the former spelling
         lab.await_whole()
         roll_back(lab, TAGGED)
         assert versions(lab) == {TAGGED_VERSION}
@@ -132,7 +133,8 @@ def test_first_release_is_not_switched_to_this_tree_while_the_cluster_runs(tmp_p
 
 
 @pytest.mark.parametrize(
-    ("release", "reason"), [(SLOW, "it is slow"), (LEAKING, "memory keeps growing"), (FAILING, "of its requests")]
+    ("release", "reason"),
+    [(SLOW, "it is slow"), (LEAKING, "memory usage keeps growing"), (FAILING, "its error rate is")],
 )
 def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path, release: str, reason: str) -> None:
     with serving(tmp_path, THIS, release) as (lab, traffic):

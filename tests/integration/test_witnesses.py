@@ -25,7 +25,7 @@ def holders(cluster: Cluster) -> list[str]:
 @pytest.mark.campaign
 def test_a_shard_with_witnesses_serves_when_two_of_its_three_copies_die(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(5)
-    assert "only a shard" in cluster.dwctl("raft", "member", "auto", "0", "--voters", "3+2", "--yes").err
+    assert "can only be set for a shard" in cluster.dwctl("raft", "member", "auto", "0", "--voters", "3+2", "--yes").err
     cluster.dwctl("raft", "member", "auto", "1", "--voters", "3+2", "--yes").good()
     copies = until("two voters are witnesses", lambda: holders(cluster))
     client, keys = Anywhere(cluster), [f"key-{number}" for number in range(20)]

@@ -135,7 +135,7 @@ def delete_the_leader(chart: Installed) -> None:
     with serving(chart):
         chart.evict(deleted.name)
         chart.settles_at(OLD, OLD, OLD)
-    lines = [json.loads(line) for line in deleted.log("dwd").splitlines() if '"leaderships handed over"' in line]
+    lines = [json.loads(line) for line in deleted.log("dwd").splitlines() if '"leaderships transferred"' in line]
     assert [line["groups"] > 0 for line in lines] == [True]
     assert deleted.processes["dwd"].returncode == 0
 
