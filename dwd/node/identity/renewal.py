@@ -23,8 +23,8 @@ from dwd.meta.core.control.rows import ClusterRow
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import decrypt_authority
-from dwd.net.pki.credentials import Credential, certificate_pem, request_certificate
-from dwd.net.pki.renewal import Alarm, alarm_of, is_due
+from dwd.net.pki.credentials import Credential, certificate_pem, load_certificate, request_certificate
+from dwd.net.pki.renewal import Alarm, alarm_of, is_due, life_of
 from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
 from dwd.node.context import NodeContext
 from dwd.node.identity.certificate import NodeCertificate
@@ -88,6 +88,8 @@ class CertificateWorker:
         if topology is None or topology.cluster is None or topology.node(self._own.identity.node_id) is None:
             return Progress.IDLE
         try:
+            if self._is_superseded(topology.cluster.authority_certificate):
+                return Progress.THROTTLED
             await self._trust(topology)
             if self._is_due(topology.cluster.authority_certificate):
                 if self._is_too_early_to_tell():
@@ -102,10 +104,20 @@ class CertificateWorker:
         self._own.failing = ""
         return Progress.IDLE
 
+    def _is_superseded(self, authority: bytes) -> bool:
+        """Whether only a stale copy of control names this authority, which is older than this node's issuer.
+
+        A node with an empty data directory replays past rotations. If it signed with a dropped authority, no peer would
+        accept it again.
+        """
+        lives = identities.authority_lives(self._own.identity)
+        issued = lives[identities.issuer_name(self._own.identity)].begins_unix_ms
+        return life_of(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
+
     async def _trust(self, topology: Topology) -> None:
         """Add what control names; leave out what it does not, once that is certain and nothing of it is in use."""
         present = self._own.identity.credential.authority
-        wanted = topology.authorities()
+        wanted = [one for one in topology.authorities() if not self._is_superseded(one)]
         named = {authority_name(one) for one in wanted}
         issuer = identities.issuer_name(self._own.identity)
         kept = [

@@ -221,6 +221,21 @@ async def test_another_authority_is_trusted_before_it_signs_and_the_old_one_only
     assert identities.load(world.directory, clock=world.clock) == world.own.identity
 
 
+async def test_replayed_log_brings_back_neither_the_signature_nor_the_trust_of_a_dropped_authority(
+    world: World,
+) -> None:
+    world.clock.advance(DAY)
+    new = create_authority(CLUSTER, clock=world.clock)
+    world.names_authorities(new)
+    for _ in range(2):  # it signs with the new one, and then drops the old one
+        await world.worker().work()
+    rotated, world.fresh = world.own.identity, False
+    for replayed in ((world.authority,), (world.authority, new), (new, world.authority)):
+        world.names_authorities(*replayed)
+        await world.worker().work()
+        assert world.own.identity == rotated
+
+
 async def test_an_authority_that_control_names_is_trusted_beside_the_one_that_signs(world: World) -> None:
     other = create_authority(CLUSTER, clock=world.clock)
     world.names_authorities(world.authority, other)
