@@ -60,7 +60,7 @@ demo-attack: $(READY) ## show a cluster detecting and stopping an intruder
 	$(PY) -m perf.demos.attack
 
 demo-upgrade: $(READY) ## upgrade from the last release under load, and roll back
-## writes docs/tour-upgrade.md
+## writes dist/tours/upgrade.md
 	$(PY) -m perf.demos.tours.upgrade
 
 OBJECTS ?= 100000
@@ -69,15 +69,15 @@ tour: $(READY) ## drain a node, split a shard and lose a zone
 	$(PY) -m perf.demos.tours.operations --objects $(OBJECTS)
 
 tour-monitoring: $(READY) ## follow a node failure through alerts and the console
-## writes docs/tour-seeing.md; needs Chromium
+## writes dist/tours/monitoring.md; needs Chromium
 	$(PY) -m perf.demos.tours.monitoring
 
 tour-compliance: $(READY) ## put a bucket under HIPAA and export audit evidence
-## writes docs/tour-trust.md
+## writes dist/tours/compliance.md
 	$(PY) -m perf.demos.tours.compliance
 
 tour-sql: $(READY) ## query from dwctl, psql and a dashboard
-## writes docs/tour-sql.md; needs psql
+## writes dist/tours/sql.md; needs psql
 	$(PY) -m perf.demos.tours.sql
 
 # Former names.

@@ -1,6 +1,6 @@
-"""`make demo-attack`: an intruder guesses, sprays, probes and deletes, and a cluster of three nodes stops each step.
+"""`make demo-attack`: an attacker guesses, sprays, probes and deletes, and a three-node cluster stops each step.
 
-Exits 0 only if every step is in the audit trail, is refused in the end, and leaves honest users working.
+Exits 0 only if every step is recorded in the audit log and blocked, and legitimate users can still work.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ def play(folder: Path) -> None:
     run("dev up --nodes 3 --dir target")
     cluster = Cluster.existing(folder / "target")
     attack = Attack(cluster.s3, partial(dwctl, cluster.folder), console.print)
-    console.rule("Two limits are lowered, because this cluster is small and a minute old")
+    console.rule("Lowering two limits, because this cluster is small and new")
     run("settings set security.learning_time 0s")
     run("settings set security.mass_delete.limit 100")
     owner, key = attack.employ("ann")
     staff = [attack.employ(f"staff{number}")[1] for number in range(SPRAYED)]
     bucket = attack.fill(key, OBJECTS)
-    console.rule("Somebody guesses the secret of one key")
+    console.rule("An attacker guesses the secret of one key")
     attack.guess(key)
-    console.rule(f"Somebody sprays secrets over {SPRAYED} keys")
+    console.rule(f"An attacker sprays secrets across {SPRAYED} keys")
     attack.spray(staff, neighbour=key)
-    console.rule("Somebody probes which keys exist")
+    console.rule("An attacker probes for valid key IDs")
     attack.probe(key)
-    console.rule("Somebody has a second key made for a user, and deletes with it")
+    console.rule("An attacker obtains a second key for a user and deletes objects")
     attack.destroy(owner, key, bucket, OBJECTS)
     console.rule("What the operator sees")
     for command in ("security events", "security lockouts", "security status"):

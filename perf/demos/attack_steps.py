@@ -64,7 +64,7 @@ def require_loopback(endpoint: str) -> tuple[str, int]:
     except ValueError:
         local = False
     if not local:
-        sys.exit(f"{endpoint} is refused: this script attacks only addresses of loopback, over plain HTTP")
+        sys.exit(f"{endpoint} is refused: this script attacks only loopback addresses, over plain HTTP")
     return str(url.hostname), url.port or 80
 
 
@@ -106,30 +106,33 @@ class Attack:
     def guess(self, key: Key) -> None:
         """Guesses the secret of one key."""
         tries, refusal = self._until_stopped(self.send(GUESSER, key.guessed()) for _ in itertools.count())
-        self._say(f"Guess {tries} was answered: {refusal.message}")
+        self._say(f"Response to guess {tries}: {refusal.message}")
         self._seen("brute_force", GUESSER)
-        until("every node refuses the guesser", lambda: all(self.send(GUESSER, key).is_lockout for _ in self._nodes))
-        self._say("Even the right secret is refused there.")
+        until("every node rejects the attacker", lambda: all(self.send(GUESSER, key).is_lockout for _ in self._nodes))
+        self._say("Even the correct secret is rejected from that address.")
         self.works(HOME, key)
-        self._say("The owner of the key goes on working from home.")
+        self._say("The key's owner can still work from the usual address.")
 
     def spray(self, victims: Sequence[Key], neighbour: Key) -> None:
         """Tries one secret after the other on all the keys, from an address that an honest user shares."""
         rounds = (self.send(SPRAYER, key.guessed()) for key in itertools.cycle(victims))
         tries, refusal = self._until_stopped(rounds, pause_seconds=10 * PAUSE_SECONDS)
-        self._say(f"Try {tries} was answered: {refusal.message}")
+        self._say(f"Response to attempt {tries}: {refusal.message}")
         self._seen("spraying", SPRAYER)
         self.works(SPRAYER, neighbour)
-        self._say("An honest user behind the same NAT goes on working.")
+        self._say("A legitimate user behind the same NAT can still work.")
 
     def probe(self, real: Key) -> None:
         """Looks for keys that exist, by how their refusals differ."""
         made_up = (Key(f"DWAK{secrets.token_hex(8).upper()}", "x") for _ in itertools.count())
         tries, refusal = self._until_stopped(self.send(PROBER, key) for key in made_up)
-        self._say(f"Probe {tries} was answered: {refusal.message}")
+        self._say(f"Response to probe {tries}: {refusal.message}")
         self._seen("enumeration", PROBER)
-        until("a real key looks alike", lambda: all(self.send(PROBER, real.guessed()) == refusal for _ in self._nodes))
-        self._say("A key that exists gets the very same answer.")
+        until(
+            "a valid key ID gets the same response",
+            lambda: all(self.send(PROBER, real.guessed()) == refusal for _ in self._nodes),
+        )
+        self._say("A valid key ID gets the same response.")
 
     def fill(self, key: Key, objects: int) -> str:
         """Stores so many objects in a new bucket, and returns its name."""
@@ -144,11 +147,11 @@ class Attack:
         self.works(THIEF, stolen)
         paths = itertools.cycle(f"/{bucket}/{number}" for number in range(objects))
         tries, refusal = self._until_stopped(self.send(THIEF, stolen, "DELETE", path) for path in paths)
-        self._say(f"Delete {tries} was answered: {refusal.message}")
+        self._say(f"Response to delete {tries}: {refusal.message}")
         self._seen("new_network", THIEF)
         self._seen("mass_delete", THIEF)
         left = sum(self.send(HOME, own, "HEAD", f"/{bucket}/{number}").is_good for number in range(objects))
-        self._say(f"The owner's first key still works, and finds {left} of {objects} objects.")
+        self._say(f"The owner's first key still works. {left} of {objects} objects remain.")
 
     def _new_key(self, user: str) -> Key:
         made = self._dwctl("key", "create", user)
@@ -169,4 +172,4 @@ class Attack:
             events = self._dwctl("security", "events", "--detector", detector)["events"]
             return any(event["address"] == address for event in events)
 
-        until(f"the trail tells of {detector}", recorded)
+        until(f"the audit log has a {detector} event", recorded)

@@ -1,9 +1,9 @@
-"""Raises the load on a development cluster until the forecast has a shard split, and shows why it did.
+"""Raises the load on a development cluster until the forecast triggers a shard split, and shows the decision.
 
-    dwctl dev up --nodes 3 && python -m perf.demos.hot_shard        watch it beside `dwctl top`
+    dwctl dev up --nodes 3 && python -m perf.demos.hot_shard        watch with `dwctl top`
 
-It shortens the window and lowers the threshold, so that two minutes show what takes an hour. It puts the settings
-back at the end. It exits with 1 unless the shard was split before the load reached the limit.
+It shortens the window and lowers the threshold, so that the demo takes two minutes instead of an hour, and restores
+the settings at the end. Exits 0 only if the shard was split before the load reached the limit.
 """
 
 from __future__ import annotations
@@ -101,7 +101,11 @@ def main() -> int:
         dwctl("shard", "list")
     finally:
         answer("settings", "rollback", "--to", str(before), "--yes")
-    print(f"\nThe split began at {rate:.0f} of {LIMIT} operations a second." if job else "\nNo shard was split.")
+    print(
+        f"\nThe split started at {rate:.0f} operations per second; the limit is {LIMIT}."
+        if job
+        else "\nNo shard was split."
+    )
     return 0 if job and rate < LIMIT else 1
 
 

@@ -1,8 +1,8 @@
-"""`make demo`: six daemons store real files, lose two nodes in the middle of it, and lose nothing.
+"""`make demo`: stores real files on six nodes, kills two of them, and verifies that no data is lost.
 
-Starts a cluster in a temporary directory, writes the Python standard library and a file of 256 MiB through S3, kills
-the leader of the shard and a node that serves clients while writing, reads every byte back, starts the two again,
-waits until the devices themselves hold every fragment, deletes everything. Exits 0 only if every check held.
+Starts a cluster in a temporary directory and uploads the Python standard library and a 256 MiB file through S3. During
+the upload it kills the shard leader and the client's endpoint. It then reads everything back, restarts both nodes,
+waits for full redundancy and deletes the data. Exits 0 only if every check passes.
 """
 
 from __future__ import annotations
@@ -175,21 +175,21 @@ class Demo:
     def run(self) -> bool:
         started = time.monotonic()
         document = self.dwctl("dev", "up", "--nodes", "6", "--profile", "rs-4-2", "--dir", str(self.folder))
-        self.console.print(f"six nodes serve after {time.monotonic() - started:.1f} s", highlight=False)
+        self.console.print(f"started six nodes in {time.monotonic() - started:.1f} s", highlight=False)
         endpoints = Endpoints(document["s3"], self.clients)
         endpoints.call(lambda s3: s3.create_bucket(Bucket=BUCKET))
         killed, digests = self.write(endpoints, self.files)
-        self.check("writes went on while two nodes died", True, f"longest gap {endpoints.longest_gap:.2f} s")
-        self.read(endpoints, digests, "read, two nodes dead")
+        self.check("writes continued while two nodes were killed", True, f"longest gap {endpoints.longest_gap:.2f} s")
+        self.read(endpoints, digests, "read, two nodes down")
         restarted = time.monotonic()
         for name in killed:
             self.dwctl("dev", "start", name)
         healed = self.wait_healed(restarted)
-        self.check("every fragment is on its device again", healed is not None, f"after {healed or 0:.1f} s")
+        self.check("full redundancy is restored", healed is not None, f"after {healed or 0:.1f} s")
         self.read(endpoints, sample(digests), "read a sample, all nodes up")
         self.delete(endpoints, digests)
         failed = endpoints.internal_errors
-        self.check("no request met an internal error", not failed, f"{failed} did" if failed else "")
+        self.check("no internal errors", not failed, f"{failed} found" if failed else "")
         self.table(endpoints, healed)
         return all(good for _, good, _ in self.checks)
 
@@ -251,7 +251,7 @@ class Demo:
         endpoints.watching = True
         for name in (leader, serving):
             self.dwctl("dev", "kill", name)
-        self.console.print(f"  killed {leader} (leads the shard) and {serving} (serves the client)", highlight=False)
+        self.console.print(f"  killed {leader} (shard leader) and {serving} (the client's endpoint)", highlight=False)
         return [leader, serving]
 
     def read(self, endpoints: Endpoints, digests: dict[str, tuple[str, int]], name: str) -> None:
@@ -271,7 +271,7 @@ class Demo:
         seconds = time.monotonic() - started
         total = sum(size for _, size in digests.values())
         self.phases.append(Phase(name, len(digests), total, seconds, endpoints.retries - before))
-        self.check(f"{name}: every byte is the one written", not wrong, f"{len(wrong)} differ" if wrong else "")
+        self.check(f"{name}: all checksums match", not wrong, f"{len(wrong)} differ" if wrong else "")
 
     def wait_healed(self, since: float) -> float | None:
         """Seconds until a recount of the devices found every fragment; None if that never came."""
@@ -283,7 +283,7 @@ class Demo:
                 if whole and not (found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]):
                     return time.monotonic() - since
                 time.sleep(0.5)
-        self.console.print(f"  last recount: {found}", highlight=False)
+        self.console.print(f"  last verification: {found}", highlight=False)
         return None
 
     def delete(self, endpoints: Endpoints, digests: dict[str, tuple[str, int]]) -> None:
@@ -293,12 +293,12 @@ class Demo:
             batch = [{"Key": key} for key in keys[start : start + 500]]
             answer = endpoints.call(lambda s3, b=batch: s3.delete_objects(Bucket=BUCKET, Delete={"Objects": b}))
             if answer.get("Errors"):
-                self.check("everything can be deleted", False, str(answer["Errors"][:3]))
+                self.check("all objects are deleted", False, str(answer["Errors"][:3]))
         endpoints.call(lambda s3: s3.delete_bucket(Bucket=BUCKET))
         seconds = time.monotonic() - started
         self.phases.append(Phase("delete", len(keys), 0, seconds, endpoints.retries - before))
         left = [b["Name"] for b in endpoints.call(lambda s3: s3.list_buckets())["Buckets"]]
-        self.check("the bucket is gone", BUCKET not in left)
+        self.check("the bucket is deleted", BUCKET not in left)
 
     def table(self, endpoints: Endpoints, healed: float | None) -> None:
         table = Table(title="dwd demo: six nodes, rs-4-2, two killed", title_justify="left")
@@ -318,8 +318,8 @@ class Demo:
         self.console.print(table)
         errors = sum(1 for _, good, _ in self.checks if not good)
         self.console.print(
-            f"time to fail over (longest gap between two successful requests): {endpoints.longest_gap:.2f} s\n"
-            f"time to full redundancy after the restart, recounted from the devices: "
+            f"failover time (longest gap between two successful requests): {endpoints.longest_gap:.2f} s\n"
+            f"time to full redundancy after the restart, verified on the devices: "
             f"{'never' if healed is None else f'{healed:.1f} s'}\n"
             f"checks: {len(self.checks)}, failed: {errors}",
             highlight=False,
@@ -375,7 +375,7 @@ def main(arguments: Iterable[str] | None = None) -> None:
         if good and options.dir is None:
             shutil.rmtree(folder, ignore_errors=True)
         elif options.dir is None:
-            demo.console.print(f"kept for a look: {folder}", highlight=False)
+            demo.console.print(f"data and logs are kept in {folder}", highlight=False)
     sys.exit(0 if good else 1)
 
 

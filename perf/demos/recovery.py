@@ -1,8 +1,8 @@
-"""`make demo-recovery`: a cluster is destroyed under its clients, comes back from its backup, and runs five drills.
+"""`make demo-recovery`: destroys a cluster under load, restores it from its backup, and runs five drills.
 
-Exits 0 only if the new cluster serves every object that was acknowledged before the restored instant, has the
-alert channel, the legal hold and the framework of the old one, meets both objectives, and passes all drills. The
-reports of the drills are left in data/reports.
+Exits 0 only if the new cluster serves every object that was acknowledged before the restore point, has the old
+cluster's alert channel, legal hold and compliance framework, meets its RTO and RPO, and passes all drills. The drill
+reports are written to data/reports.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class Demo:
             self.protect()
             self.more_writes(150)
             self.show("backup status")
-            console.rule("Every daemon is killed, and every directory of the cluster is deleted")
+            console.rule("All nodes are killed and their directories are deleted")
             for pid in lost.pids:
                 os.kill(pid, signal.SIGKILL)
         lost.down()
@@ -108,7 +108,7 @@ class Demo:
         return lost
 
     def recovery(self, lost: Cluster) -> None:
-        console.rule("The repository and its key make a new cluster")
+        console.rule("A new cluster is restored from the repository and its key")
         declared = time.monotonic()
         self.show("dev up --nodes 3 --dir new --from-backup vault --identity vault.key --at latest")
         new = Cluster.existing(self.folder / "new")
@@ -117,21 +117,21 @@ class Demo:
         store = store_of({**lost.s3, "endpoint": new.s3["endpoint"]}, BUCKET)  # with the old access key
         back = {one["path"] for one in store.list().collect()}
         if wrong := [key for key in back if bytes(store.get(key).bytes()) != content(key)]:
-            sys.exit(f"{wrong[0]} came back with other bytes")
+            sys.exit(f"{wrong[0]} was restored with different content")
         gone = {key: at for key, at in self.acknowledged.items() if key not in back}
         if early := [key for key, at in gone.items() if at < instant]:
-            sys.exit(f"{early[0]} was acknowledged before the restored instant, and is gone")
+            sys.exit(f"{early[0]} was acknowledged before the restore point, but is missing")
         store.put("open again", b"")
         rto = time.monotonic() - declared
         rpo = max(self.acknowledged.values()) - max(self.acknowledged.get(key, 0) for key in back)
         self.show(f"backup proof {job}")
-        console.print(f"\nA client read every byte of {len(back)} objects. The last {len(gone)} writes are lost.")
+        console.print(f"\nA client verified all {len(back)} restored objects. The last {len(gone)} writes were lost.")
         console.print(f"RTO {rto:.1f} s (objective {RTO_SECONDS} s), RPO {rpo:.1f} s (objective {RPO_SECONDS} s)")
         if rto > RTO_SECONDS or rpo > RPO_SECONDS:
             sys.exit("an objective was missed")
 
     def take_over(self) -> None:
-        console.rule("The new cluster takes the old one's place")
+        console.rule("The new cluster takes over from the old one")
         self.show("backup take-over --yes")
         self.show("alert channels list")
         self.show("compliance classes")
@@ -141,11 +141,11 @@ class Demo:
             ("compliance status", "soc2"),
         ):
             if wanted not in json.dumps(dwctl(self.folder / "new", *command.split(), check=False)):
-                sys.exit(f"`dwctl {command}` does not know {wanted}")
-        console.print(f"\nThe channel hook, the hold {HOLD} and SOC 2 for the bucket {RECORDS} are all there.")
+                sys.exit(f"`dwctl {command}` does not list {wanted}")
+        console.print(f"\nRestored: alert channel hook, legal hold {HOLD}, and SOC 2 for bucket {RECORDS}.")
 
     def drills(self) -> None:
-        console.rule("The new cluster is backed up, and rehearses five disasters")
+        console.rule("The new cluster is backed up and runs five disaster recovery drills")
         self.show("drill canary on --every 1s")
         self.show("backup run all")
         self.show("wait cluster=healthy")
@@ -189,7 +189,7 @@ def main() -> None:
         finally:
             for name in ("lost", "new"):
                 dwctl(demo.folder, "dev", "down", "--dir", str(demo.folder / name), check=False)
-    console.print(f"That took {time.monotonic() - began:.0f} s. The reports are in {REPORTS}.")
+    console.print(f"Finished in {time.monotonic() - began:.0f} s. The reports are in {REPORTS}.")
 
 
 if __name__ == "__main__":

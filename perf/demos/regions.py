@@ -1,7 +1,7 @@
-"""`make demo-regions`: three regions are cut apart, converge, lose one of them and get it back.
+"""`make demo-regions`: partitions three regions, lets them converge, loses one, and fails over and back.
 
-Clients write in two regions all the while. Every command is shown as an operator types it, with what it prints.
-Exits 0 only if both regions serve every acknowledged object in the end.
+Clients write in two regions throughout. Every command is shown with its output.
+Exits 0 only if both regions serve every acknowledged object at the end.
 """
 
 from __future__ import annotations
@@ -84,15 +84,15 @@ class Demo:
             for region, store in self.stores.items():
                 store.put("prices.txt", PRICES[region])
                 store.put("notes.txt", f"written in {region}\n".encode())
-            console.print("\nBoth regions go on, and each writes its own prices.txt and notes.txt.")
+            console.print("\nBoth regions keep serving, and each writes its own prices.txt and notes.txt.")
             self.more_writes(100)
             self.show("geo status", "eu")
-            console.rule("The link heals, and equal roots prove that the regions have converged")
+            console.rule("The link is restored, and matching root hashes show that the regions have converged")
             self.show("dev link heal eu us")
         self.prove()
 
     def conflicts(self) -> None:
-        console.rule("The writes that lost are kept, and an operator decides")
+        console.rule("Conflicting versions are kept for an operator to resolve")
         self.show(f"geo conflict list {BUCKET}", "eu")
         self.show(f"geo conflict show {BUCKET} prices.txt", "eu")
         self.show(f"geo conflict resolve {BUCKET} prices.txt --keep loser --yes", "eu")
@@ -100,7 +100,7 @@ class Demo:
         until("us has no conflict", lambda: not self.world.dwctl("us", "geo", "conflict", "list", BUCKET)["conflicts"])
 
     def loss(self) -> None:
-        console.rule("eu is lost with writes that it has not sent")
+        console.rule("eu fails with unreplicated writes")
         with self.clients("loss"):
             self.show("dev link cut eu us --reset")
             self.more_writes(80)
@@ -108,7 +108,7 @@ class Demo:
             self.wait_for_eu("health", "unhealthy")
             self.show("region health", "us")
             self.show("failover region eu --to us --unplanned --reason 'power lost' --yes", "us")
-            console.rule("eu returns, delivers what it had, and gets its clients back")
+            console.rule("eu returns and replicates those writes, and its clients fail back")
             self.show("dev link heal eu us")
             self.show("dev start eu")
             self.wait_for_eu("state", "active")
@@ -122,7 +122,7 @@ class Demo:
         for region, store in self.stores.items():
             for key in (*self.acknowledged, "prices.txt"):
                 if bytes(store.get(key).bytes()) != (PRICES["eu"] if key == "prices.txt" else content(key)):
-                    sys.exit(f"{key} is wrong in {region}")
+                    sys.exit(f"{key} has the wrong content in {region}")
         console.print(
             f"\nAll {len(self.acknowledged)} acknowledged objects were read back in eu and us.", style="green"
         )
@@ -139,7 +139,7 @@ def main() -> None:
         demo.conflicts()
         demo.loss()
         demo.read_back()
-    console.print(f"That took {time.monotonic() - began:.0f} s.")
+    console.print(f"Finished in {time.monotonic() - began:.0f} s.")
 
 
 if __name__ == "__main__":

@@ -31,4 +31,4 @@ def show(folder: Path, command: str) -> None:
     words = [*DWCTL, *shlex.split(command)]
     done = subprocess.run(words, cwd=folder, env=environment, check=False, timeout=COMMAND_SECONDS)
     if done.returncode:
-        sys.exit(f"that ended with {done.returncode}")
+        sys.exit(f"the command exited with status {done.returncode}")

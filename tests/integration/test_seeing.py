@@ -1,4 +1,4 @@
-"""The tour of docs/tour-seeing.md, which checks each of its sentences on real daemons."""
+"""The monitoring tour, which verifies each of its claims on real daemons."""
 
 from __future__ import annotations
 

@@ -7,42 +7,33 @@ from dataclasses import replace
 from typing import Any
 
 from dwctl.dev.layout import DevFolder, DevNode, free_ports, load_plan, write_config, write_plan
-from perf.cluster.scale.table import kept
 from perf.demos.tours.clients import CALM_RATE, LARGE_EVERY, Visitors, write_files
 from perf.demos.tours.record import Record
 from tools import misconfigure
 
 LAB = "lab"
-TOP = "dwctl top --once --interval 2"
+DOCTOR = "dwctl doctor --skip no-backup --skip no-alert-channel"
 LIMIT, RISE_SECONDS = 120, 80.0
 """The threshold of operations a second, and when the visitors would reach it."""
 OUTAGE_OBJECTS = 2_000
 
 
 def fill(record: Record, objects: int) -> None:
-    record.say("## Six nodes, and a bucket")
-    record.say("The cluster has six daemons in three zones. The bucket must survive the loss of a whole zone.")
+    record.say("## Create a cluster and a bucket")
+    record.say("Start six nodes in three zones, and create a bucket that must survive the loss of a zone.")
     record.show(f"dwctl dev up --nodes 6 --zones 3 --profile rs-4-2 --dir {LAB}")
     record.show("dwctl bucket create photos")
     record.show("dwctl bucket survive photos zone")
     write_files(record.folder / "pictures", range(objects))
-    record.say(f"A directory has {objects:,} files. One in {LARGE_EVERY} is large enough to be cut into fragments.")
+    record.say(f"Upload {objects:,} files. One in {LARGE_EVERY} is large enough to be erasure-coded.")
     record.show("dwctl object cp -r pictures dwd://photos")
-    record.show("dwctl topology tree --down-to node")
-
-
-def watch(record: Record) -> None:
-    record.say(
-        f"""From here on S3 clients ask for {CALM_RATE:.0f} objects a second, and check every byte. A tenth of their
-        requests are writes. `dwctl top` is a live screen, and this is one frame of it. This page leaves out
-        all but the latest events."""
-    )
-    record.show(TOP)
+    record.show("dwctl topology tree --down-to zone")
+    record.say(f"From now on, S3 clients send {CALM_RATE:.0f} requests per second (10% writes) and verify every read.")
 
 
 def replace_a_node(record: Record) -> None:
-    record.say("## A node is drained and replaced")
-    record.say("The node n6 is to go. But six fragments need six nodes, so the cluster refuses.")
+    record.say("## Replace a node")
+    record.say("Six fragments need six nodes, so the cluster refuses to drain n6.")
     record.show("dwctl node drain n6 --dry-run", code=4)
     folder = DevFolder(root=record.folder / LAB)
     plan = load_plan(folder)
@@ -51,31 +42,30 @@ def replace_a_node(record: Record) -> None:
     write_plan(folder, replace(plan, nodes=(*plan.nodes, newcomer)))
     folder.node("n7").mkdir()
     write_config(folder, plan, newcomer)
-    record.say("Its successor joins in the same zone. Then the drain is safe, and runs as a job.")
+    record.say("Add n7 in the same zone. The drain is then safe, and runs as a job.")
     record.show(f"dwctl node join-token | dwd join - --config {LAB}/n7/dwd.toml")
     record.show("dwctl dev start n7")
-    record.until("n7 has a device", lambda: any(_is_active(one, "n7") for one in record.ask("device list")["devices"]))
-    record.show("dwctl node drain n6 --no-wait")
-    job = record.ask("job list --all --kind node.drain")["jobs"][0]["job"]
-    record.show(TOP)
-    record.show(f"dwctl job watch {job}")
+    # A layout change between the plan and its confirmation would invalidate the plan.
+    record.until("n7 is in the layout", lambda: _has_slots(record, "n7"))
+    record.do("dwctl wait heal=done")
+    record.show("dwctl node drain n6")
     record.show("dwctl node remove n6")
     record.do("dwctl dev stop n6")
     write_plan(folder, replace(plan, nodes=(*plan.nodes[:-1], newcomer)))
     record.do("dwctl dev start n7")  # it runs already; the context forgets n6
-    record.show("dwctl wait cluster=healthy heal=done")
+    record.do("dwctl wait cluster=healthy heal=done")
 
 
 def split_a_hot_shard(record: Record, visitors: Visitors) -> None:
-    record.say("## A hot shard splits before it hurts")
+    record.say("## Split a hot shard")
     record.say(
-        f"""One shard holds the metadata of all objects. A short window and a low threshold let a minute show what
-        would take an hour. The clients then get faster, and would reach the threshold after {RISE_SECONDS:.0f} s."""
+        f"""One shard stores all object metadata. Set a short window and a low threshold to see a split within minutes.
+        The clients then speed up, and would reach the threshold in {RISE_SECONDS:.0f} s."""
     )
-    # The averages still remember the fill. They forget it within a few short windows, and the forecast begins anew
+    # The averages still remember the fill. They forget it within a few short windows, and the forecast restarts
     # when the window changes once more.
-    record.show("dwctl settings set shards.window=1s")
-    record.until("the load is the clients' alone", lambda: _operations(record) < 1.5 * CALM_RATE)
+    record.do("dwctl settings set shards.window=1s")
+    record.until("the upload no longer counts as load", lambda: _operations(record) < 1.5 * CALM_RATE)
     record.show(f"dwctl settings set shards.mode=predictive shards.window=2s shards.split_operations={LIMIT}")
     visitors.speed_up((LIMIT - CALM_RATE) / RISE_SECONDS)
     record.until("the load has risen", lambda: visitors.rate > LIMIT * 0.6)
@@ -83,96 +73,68 @@ def split_a_hot_shard(record: Record, visitors: Visitors) -> None:
     record.until("a split is decided", lambda: _split(record), seconds=2 * RISE_SECONDS)
     job = _split(record)["job"]
     if "forecast" in _split(record)["seen"]:
-        record.say("The cluster trusts its forecast, and splits the shard before the load reaches the threshold.")
+        record.say("Based on the forecast, the cluster splits the shard before the load reaches the threshold.")
     else:
-        record.say("In this run the forecast did not come in time, so the cluster splits at the threshold itself.")
+        record.say("Without a reliable forecast, the cluster splits the shard when the load reaches the threshold.")
     record.show("dwctl shard history --limit 1")
-    record.until("the halves serve", lambda: len(record.ask("shard list")["shards"]) > 1)
-    record.show(TOP)
+    record.until("both new shards serve requests", lambda: len(record.ask("shard list")["shards"]) > 1)
     visitors.speed_up(0)
-    record.say(
-        """Both halves serve already. The clients calm down, and the settings go back to what they were. Each half
-        still trims away the rows of the other, and the tour takes the rests out of that work."""
-    )
-    record.show("dwctl settings unset shards.mode shards.window shards.split_operations")
-    record.show("dwctl worker set meta.upkeep --pace 0")
-    record.show(f"dwctl job watch {job}")
+    record.do("dwctl settings unset shards.mode shards.window shards.split_operations")
+    record.do("dwctl worker set meta.upkeep --pace 0")  # each new shard deletes the other's rows without pauses
+    record.do(f"dwctl job watch {job}")
     record.show("dwctl shard list")
-    record.until("no shard moves", lambda: not record.ask("job list")["jobs"])
+    record.until("no job is running", lambda: not record.ask("job list")["jobs"])
 
 
 def lose_a_zone(record: Record, objects: int) -> None:
-    record.say("## A zone is lost, and healed")
-    record.say("Both nodes of zone z1 are killed without warning.")
+    record.say("## Lose a zone")
+    record.say("Kill both nodes of zone z1. The other four keep serving reads and writes.")
     record.show("dwctl dev kill n1 && dwctl dev kill n4")
-    record.show("dwctl wait node/n1=down node/n4=down cluster=serving")
-    record.show("dwctl topology tree --down-to node")
-    record.show("dwctl topology goals")
+    record.do("dwctl wait node/n1=down node/n4=down cluster=serving")
     write_files(record.folder / "more", range(objects, objects + OUTAGE_OBJECTS))
-    record.say("The other four serve on, and take new objects.")
     record.show("dwctl object cp -r more dwd://photos")
-    record.show(TOP)
-    record.say("The zone comes back. Its nodes catch up, and what was written without them is spread over them too.")
-    record.show("dwctl dev start n1 && dwctl dev start n4")
-    record.show("dwctl wait node/n1=up node/n4=up cluster=healthy heal=done")
-    record.until("the goal is kept", lambda: record.ask("topology goals")["goals"][0]["state"] == "kept")
-    record.show("dwctl topology goals")
+    record.show("dwctl top --once", paragraphs=2)
+    record.say("When the nodes restart, they catch up and receive their fragments of the new objects.")
+    record.do("dwctl dev start n1 && dwctl dev start n4")
+    record.do("dwctl wait node/n1=up node/n4=up cluster=healthy heal=done")
+    record.until("the goal is met", lambda: record.ask("topology goals")["goals"][0]["state"] == "kept")
     record.show("dwctl cluster verify")
-    record.show("dwctl events --node n1 --limit 8")
 
 
 def see_the_doctor(record: Record) -> None:
-    record.say("## The doctor finds five faults")
-    record.say("`tools/misconfigure.py` plants them:")
-    record.quote("\n".join(f"* {told}" for told in misconfigure.PLANTED.values()))
+    record.say("## Find misconfigurations")
     folder = DevFolder(root=record.folder / LAB)
     misconfigure.plant(folder)
     record.do("dwctl wait node/n2=up node/n3=up cluster=serving")
-    record.say("This cluster also has no backups and no channel for alerts, which the doctor is told to pass over.")
-    told = record.show("dwctl doctor --skip no-backup --skip no-alert-channel", code=1)
+    record.say(
+        f"""`tools/misconfigure.py` injects {len(misconfigure.PLANTED)} faults, such as a wrong clock and a paused
+        repair worker. `dwctl doctor` finds them all, and suggests a fix for each."""
+    )
+    told = record.show(DOCTOR, code=1, paragraphs=2)
     if missed := [check for check in misconfigure.PLANTED if check not in told]:
         sys.exit(f"the doctor did not find: {', '.join(missed)}")
     misconfigure.mend(folder)
     record.do("dwctl wait cluster=healthy")
-    record.say("Once they are mended:")
-    record.show("dwctl doctor --skip no-backup --skip no-alert-channel")
+    record.do(DOCTOR)
 
 
 def end(record: Record, visitors: Visitors, objects: int) -> None:
     counts = visitors.stop()
     if counts["wrong"]:
-        sys.exit(f"{counts['wrong']} reads returned wrong bytes, or none")
-    record.say("## Nothing was lost")
+        sys.exit(f"{counts['wrong']} reads returned wrong data or no object")
+    record.say("## Verify the data")
     record.say(
-        f"""The clients read {counts["read"]:,} objects and wrote {counts["written"]:,}. No read returned a wrong byte.
-        They gave up on {counts["failed"]:,} requests, after trying other nodes for ten seconds. The bucket still has
-        the checksum of every file. Then it is emptied."""
+        f"""No read returned wrong data, and {counts["failed"] or "no"} requests failed (clients retry on other nodes
+        for ten seconds). The checksum of every file still matches."""
     )
     if f"{objects:,} unchanged" not in record.show("dwctl object cp -r pictures dwd://photos --dry-run"):
         sys.exit("the bucket differs from the directory")
-    record.show("dwctl bucket empty photos --pace 0")
-    record.show("dwctl bucket delete photos --yes")
+    record.do("dwctl bucket empty photos --pace 0")
+    record.do("dwctl bucket delete photos --yes")
 
 
-def quote_scale(record: Record) -> None:
-    run, figures = kept()
-    if not figures:
-        return
-    record.say("## Beyond six nodes")
-    record.say(
-        f"""`make scale` runs the real decisions and state machines at up to 1,000 nodes, without daemons.
-        [Its page](design/scale.md) says what each row means. The columns count nodes. The tour does not run it,
-        and shows the kept run: {run}."""
-    )
-    for title, rows in figures.items():
-        sizes = sorted({size for by_size in rows.values() for size in by_size}, key=int)
-        cells = [[title, *(f"{int(size):,}" for size in sizes)], ["---", *["---:"] * len(sizes)]]
-        cells += [[name, *(f"{row[size]:,g}" if size in row else "-" for size in sizes)] for name, row in rows.items()]
-        record.quote("\n".join(f"| {' | '.join(line)} |" for line in cells))
-
-
-def _is_active(device: dict[str, Any], node: str) -> bool:
-    return (device["node_name"], device["state"]) == (node, "active")
+def _has_slots(record: Record, node: str) -> bool:
+    return any(one["node_name"] == node and one["slots"] for one in record.ask("layout show")["devices"])
 
 
 def _operations(record: Record) -> float:

@@ -1,14 +1,14 @@
-"""Kills a node under clients, follows that through pager, console and error budget, and writes a page with pictures.
+"""Kills a node under load, follows the alert through pager, console and error budget, and writes a page.
 
-python -m perf.demos.tours.monitoring [--out docs/tour-seeing.md]
+python -m perf.demos.tours.monitoring [--out dist/tours/monitoring.md]
 
-Each chapter checks what its sentences claim, so the tour is a test too. It needs Chromium.
+Each chapter verifies its claims, so the tour is also a test. It needs Chromium. Screenshots go to a directory next to
+the page. To update the picture in README.md, copy overview.png from there to docs/images.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 import tempfile
 import time
@@ -20,12 +20,12 @@ from playwright.sync_api import expect
 
 from perf.demos.tours.chapters import LAB
 from perf.demos.tours.clients import CALM_RATE, Visitors, write_files
-from perf.demos.tours.record import Record
+from perf.demos.tours.record import OUT_HELP, TOURS, Record
 from perf.harness.cluster import Cluster, dwctl
 from tests.console.chromium import Window, chromium, picture, wait_live
 from tests.fakes.vendors import Incident, PagerDuty
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "tour-seeing.md"
+PAGE = TOURS / "monitoring.md"
 OBJECTS = 3_000
 VICTIM = "n4"
 PAGED_SECONDS_MAX = 30.0
@@ -54,14 +54,10 @@ class Stage:
 
 def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) -> None:
     """Ends the program when something does not go as the page says."""
-    record.say("# A tour of seeing dwd")
-    record.say(
-        f"""`make tour-monitoring` wrote this page and took its pictures. It ran each command below, and copied what
-        that printed. Six daemons, their clients and a browser shared {len(os.sched_getaffinity(0))} cores, from a load
-        average of {os.getloadavg()[0]:.1f}."""
-    )
+    record.say("# Monitoring tour")
+    record.say("`make tour-monitoring` generates this page and its screenshots from a six-node cluster on one machine.")
     lab = record.folder / LAB
-    pictures.mkdir(exist_ok=True)
+    pictures.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
         pager = stack.enter_context(PagerDuty())
         stack.callback(dwctl, lab, "dev", "down", "--dir", str(lab), check=False)
@@ -79,15 +75,15 @@ def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) 
 
 
 def _set_up(record: Record, pager: PagerDuty) -> None:
-    record.say("## A cluster, and somebody to call")
-    record.say("Objects have four data fragments and two of parity, one on each of six nodes.")
+    record.say("## Start a cluster and add a pager")
+    record.say("Large objects have four data and two parity fragments, one on each of six nodes.")
     record.show(f"dwctl dev up --nodes 6 --zones 3 --profile rs-4-2 --dir {LAB}")
     record.show("dwctl bucket create photos")
     write_files(record.folder / "pictures", range(OBJECTS))
     record.show("dwctl object cp -r pictures dwd://photos")
     record.say(
-        """A local server plays PagerDuty: it checks the key and each event, and keeps incidents by their dedup key.
-        The real one needs neither `--endpoint` nor `--allow-network`."""
+        """A local server stands in for PagerDuty. It validates the key and each event, and groups incidents by dedup
+        key. The real service needs neither `--endpoint` nor `--allow-network`."""
     )
     (record.folder / "routing-key").write_text(pager.key)
     record.show(
@@ -99,19 +95,19 @@ def _set_up(record: Record, pager: PagerDuty) -> None:
 def _watch_the_calm(stage: Stage, seconds: float) -> None:
     record, end = stage.record, time.monotonic() + seconds
     record.say(
-        f"""S3 clients ask for {CALM_RATE:.0f} objects a second from here on, and check every byte. `dwctl console`
-        prints a link that signs a browser in."""
+        f"""From now on, S3 clients send {CALM_RATE:.0f} requests per second and verify every byte. `dwctl console`
+        prints a sign-in link for the browser."""
     )
-    record.until("the calm is over", lambda: stage.pager.incidents or time.monotonic() > end)
+    record.until("the healthy period is over", lambda: stage.pager.incidents or time.monotonic() > end)
     if stage.pager.incidents:
-        sys.exit(f"a healthy cluster has paged: {stage.pager.incidents}")
+        sys.exit(f"a healthy cluster triggered incidents: {stage.pager.incidents}")
     record.show("dwctl slo status")
     stage.look("/ui?span=15m", sees="Budget", name="calm")
 
 
 def _kill(stage: Stage) -> None:
     record, began = stage.record, time.monotonic()
-    record.say("## A node is killed")
+    record.say("## Kill a node")
     record.show(f"dwctl dev kill {VICTIM}")
     record.until("the pager has the incident", lambda: _incidents(stage.pager), seconds=PAGED_SECONDS_MAX)
     seconds, incident = time.monotonic() - began, _incidents(stage.pager)[0]
@@ -119,13 +115,13 @@ def _kill(stage: Stage) -> None:
     if seconds > PAGED_SECONDS_MAX or command not in str(incident.details):
         sys.exit(f"after {seconds:.0f} s the pager has {incident}")
     record.say(
-        f"""{seconds:.0f} s later the pager has a {incident.severity} incident: "{incident.summary}". It names the
-        command that helps."""
+        f"""After {seconds:.0f} s the pager has a {incident.severity} incident: "{incident.summary}". It includes the
+        command to run first."""
     )
     record.show(command)
     record.show("dwctl alert list")
     stage.look("/ui?span=15m", sees=f"Node {VICTIM} is down", name="overview")
-    record.say("Somebody takes it on. The pager hears of that, and calls nobody else.")
+    record.say("Acknowledging the alert also acknowledges the incident, so the pager does not escalate.")
     alert = next(one for one in record.ask("alert list")["alerts"] if one["rule"] == "NodeDown")
     record.show(f"dwctl alert ack {alert['id']}")
     record.until("the incident is acknowledged", lambda: incident.state == "acknowledged")
@@ -133,14 +129,14 @@ def _kill(stage: Stage) -> None:
 
 def _count_the_cost(stage: Stage, minutes_before: float) -> None:
     record = stage.record
-    record.say("## What it costs")
-    record.say("Every object is still served. The topology says what one more loss would do.")
+    record.say("## Check the impact")
+    record.say("Every object is still readable. The topology page shows the impact of one more failure.")
     stage.look("/ui/topology", sees=f"dwctl why node/{VICTIM}", name="topology")
     expect(stage.window.tab.locator(".losses")).to_contain_text("One more node")
-    record.until("the budget has fallen", lambda: _minutes_left(record) < minutes_before - 0.5)
+    record.until("the error budget has decreased", lambda: _minutes_left(record) < minutes_before - 0.5)
     record.say(
-        f"""Each minute in which blocks survive less than they should is taken from the budget of exposure. It had
-        {minutes_before:.1f} minutes, and now has {_minutes_left(record):.1f}."""
+        f"""Each minute of reduced redundancy uses up the error budget of the `exposure` objective. The budget fell from
+        {minutes_before:.1f} to {_minutes_left(record):.1f} minutes."""
     )
     record.show("dwctl slo explain exposure")
     stage.look("/ui/slos", sees="exposure", name="slos")
@@ -148,16 +144,18 @@ def _count_the_cost(stage: Stage, minutes_before: float) -> None:
 
 def _come_back(stage: Stage) -> None:
     record = stage.record
-    record.say("## The node returns")
+    record.say("## Restart the node")
     record.show(f"dwctl dev start {VICTIM}")
     record.show("dwctl wait cluster=healthy heal=done")
-    record.until("all is resolved", lambda: all(one.state == "resolved" for one in stage.pager.incidents))
-    record.until("nothing fires", lambda: all(one["state"] == "pending" for one in record.ask("alert list")["alerts"]))
+    record.until("all incidents are resolved", lambda: all(one.state == "resolved" for one in stage.pager.incidents))
+    record.until(
+        "no alert is firing", lambda: all(one["state"] == "pending" for one in record.ask("alert list")["alerts"])
+    )
     if len(_incidents(stage.pager)) != 1 or stage.pager.invalid:
-        sys.exit(f"the pager has {stage.pager.incidents}, and refused {stage.pager.invalid}")
-    record.say("The alerts resolve by themselves, and so do their incidents. The node had exactly one.")
+        sys.exit(f"unexpected incidents {stage.pager.incidents} or invalid events {stage.pager.invalid}")
+    record.say("The alerts and their incidents resolve automatically. The node had exactly one incident.")
     record.show("dwctl alert history")
-    record.say("The nodes keep the history of their metrics, so no Prometheus is needed for a graph.")
+    record.say("Nodes store their own metric history, so graphs work without Prometheus.")
     record.show("dwctl metrics graph gateway.requests --since 5m --height 8")
     stage.look("/ui/alerts", sees=f"Node {VICTIM} is down", name="alerts")
 
@@ -165,16 +163,15 @@ def _come_back(stage: Stage) -> None:
 def _report(stage: Stage, visitors: Visitors) -> None:
     record, counts = stage.record, visitors.stop()
     if counts["wrong"] or stage.window.complaints:
-        sys.exit(f"{counts['wrong']} reads were wrong, and the browser said {stage.window.complaints}")
+        sys.exit(f"{counts['wrong']} reads returned wrong data; browser errors: {stage.window.complaints}")
     record.say("## The month's report")
     record.say(
-        f"""The clients read {counts["read"]:,} objects and wrote {counts["written"]:,}. They gave up on
-        {counts["failed"]:,} requests. The cluster stores and sends a report after each month. This one is of the month
-        so far."""
+        f"""The clients read {counts["read"]:,} objects and wrote {counts["written"]:,}; {counts["failed"]:,} requests
+        failed. The cluster stores and sends a report after each month. This one covers the month so far."""
     )
     record.show("dwctl slo report --month this --out slo.pdf")
     if not (record.folder / "slo.pdf").read_bytes().startswith(b"%PDF-"):
-        sys.exit("the report is no PDF")
+        sys.exit("the report is not a PDF")
 
 
 def _incidents(pager: PagerDuty) -> list[Incident]:
@@ -188,12 +185,11 @@ def _minutes_left(record: Record) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--out", type=Path, default=PAGE, help="it is written after a good tour, its pictures at once")
+    parser.add_argument("--out", type=Path, default=PAGE, help=OUT_HELP)
     page = parser.parse_args().out
     with tempfile.TemporaryDirectory() as folder, closing(Record(Path(folder).resolve())) as record:
         take(record, page.with_suffix(""))
-        page.write_text(record.page())
-    print(f"wrote {page}")
+        record.write(page)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Runs six daemons through a drain, a split, a lost zone and the doctor, and writes what dwctl printed to a page.
+"""Drains a node, splits a shard, loses a zone and runs the doctor on six nodes, and writes the output to a page.
 
 python -m perf.demos.tours.operations [--objects 100_000] [--out docs/tour.md]
 """
@@ -6,7 +6,6 @@ python -m perf.demos.tours.operations [--objects 100_000] [--out docs/tour.md]
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 import tempfile
 from contextlib import ExitStack, closing
@@ -14,18 +13,17 @@ from pathlib import Path
 
 from perf.demos.tours import chapters
 from perf.demos.tours.clients import Visitors
-from perf.demos.tours.record import Record
+from perf.demos.tours.record import OUT_HELP, ROOT, Record
 from perf.harness.cluster import Cluster, dwctl
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "tour.md"
+PAGE = ROOT / "docs" / "tour.md"
 
 
 def take(record: Record, objects: int) -> None:
     record.say("# A tour of operating dwd")
     record.say(
-        f"""`make tour` wrote this page. It ran each command below, and copied what that printed. Six daemons and their
-        clients shared {len(os.sched_getaffinity(0))} cores, from a load average of {os.getloadavg()[0]:.1f}. So the
-        times here are not those of real servers. To type along, take the [tutorial](tutorial.md)."""
+        """`make tour` generates this page from a real cluster on one machine. It omits some commands and shortens long
+        output. To try dwd yourself, follow the [tutorial](tutorial.md)."""
     )
     lab = record.folder / chapters.LAB
     with ExitStack() as stack:
@@ -34,7 +32,6 @@ def take(record: Record, objects: int) -> None:
         visitors = Visitors(Cluster.existing(lab).s3, objects)
         stack.callback(visitors.stop)
         try:
-            chapters.watch(record)
             chapters.replace_a_node(record)
             visitors.go_to(Cluster.existing(lab).s3)
             chapters.split_a_hot_shard(record, visitors)
@@ -49,13 +46,11 @@ def take(record: Record, objects: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--objects", type=int, default=100_000)
-    parser.add_argument("--out", type=Path, default=PAGE, help="it is written only if the whole tour went well")
+    parser.add_argument("--out", type=Path, default=PAGE, help=OUT_HELP)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, closing(Record(Path(folder).resolve())) as record:
         take(record, options.objects)
-        chapters.quote_scale(record)
-        options.out.write_text(record.page())
-    print(f"wrote {options.out}")
+        record.write(options.out)
 
 
 if __name__ == "__main__":

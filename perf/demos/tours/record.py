@@ -14,12 +14,14 @@ from typing import Any
 
 from perf.harness.shell import Shell
 
+ROOT = Path(__file__).resolve().parents[3]
+TOURS = ROOT / "dist" / "tours"
+"""Where the tours that are not in the manual write their pages."""
+OUT_HELP = "page to write if the tour succeeds (default: %(default)s)"
 COLUMNS = 110
 PAGE_COLUMNS = 120
 COMMAND_SECONDS = 600.0
 POLL_SECONDS = 1.0
-_EVENT = r"^ \d\d:\d\d:\d\dZ +e\d+ .*"
-_MANY_EVENTS = re.compile(rf"((?:{_EVENT}\n){{5}})(?:{_EVENT}\n?)+", re.MULTILINE)
 _SECRET = re.compile(r"(secret key +)\S+")
 
 
@@ -28,7 +30,8 @@ class Record:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._shell = Shell(folder, {"XDG_CONFIG_HOME": str(folder / "home")}, columns=COLUMNS)
+        environment = {"XDG_CONFIG_HOME": str(folder / "home"), "AWS_EC2_METADATA_DISABLED": "true"}
+        self._shell = Shell(folder, environment, columns=COLUMNS)
         self._parts: list[str] = []
         self._began = time.monotonic()
 
@@ -42,10 +45,10 @@ class Record:
     def quote(self, text: str) -> None:
         self._add(text.strip())
 
-    def show(self, command: str, *, code: int = 0) -> str:
-        """Runs a command, and adds it with its output."""
-        text = _MANY_EVENTS.sub(r"\1 …", self._private(self.do(command, code=code)))
-        shown = f"$ {command}\n{_folded(text)}".rstrip()
+    def show(self, command: str, *, code: int = 0, paragraphs: int | None = None) -> str:
+        """Runs a command, adds it with its output or the first `paragraphs` of it, and returns the whole output."""
+        text = self._private(self.do(command, code=code))
+        shown = f"$ {command}\n{_folded(_shortened(text, paragraphs))}".rstrip()
         sys.stderr.write(f"[{time.monotonic() - self._began:3.0f} s] {shown}\n")
         if self._parts[-1].startswith("```console"):
             self._parts[-1] = f"{self._parts[-1].removesuffix('```')}\n{shown}\n```"
@@ -57,7 +60,7 @@ class Record:
         """Runs a command that the page leaves out."""
         typed = self._shell.type(command, seconds=COMMAND_SECONDS)
         if typed.code != code:
-            sys.exit(f"`{command}` ended with {typed.code}:\n{typed.text}")
+            sys.exit(f"`{command}` exited with status {typed.code}:\n{typed.text}")
         return typed.text
 
     def ask(self, words: str) -> Any:
@@ -67,14 +70,19 @@ class Record:
         deadline = time.monotonic() + seconds
         while not holds():
             if time.monotonic() > deadline:
-                sys.exit(f"not within {seconds:.0f} s: {what}")
+                sys.exit(f"timed out after {seconds:.0f} s waiting until {what}")
             time.sleep(POLL_SECONDS)
 
     def page(self) -> str:
         page = "\n\n".join(self._parts) + "\n"
         if self.folder.name in page or str(Path.home()) + "/" in page:
-            sys.exit("the page would name a path of this machine")
+            sys.exit("the page contains a local path")
         return page
+
+    def write(self, path: Path) -> None:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(self.page())
+        print(f"wrote {path}")
 
     def _add(self, text: str) -> None:
         sys.stderr.write(f"\n{text}\n\n")
@@ -90,7 +98,12 @@ class Record:
 def expect(text: str, *phrases: str) -> None:
     """Ends the tour unless the text has all the phrases, however its lines are broken."""
     if missing := [one for one in phrases if one not in " ".join(text.split())]:
-        sys.exit(f"the output lacks {missing}:\n{text}")
+        sys.exit(f"the output does not contain {missing}:\n{text}")
+
+
+def _shortened(text: str, paragraphs: int | None) -> str:
+    parts = text.rstrip().split("\n\n")
+    return text if parts[:paragraphs] == parts else "\n\n".join(parts[:paragraphs]) + "\n…"
 
 
 def _folded(text: str) -> str:

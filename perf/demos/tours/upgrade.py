@@ -1,8 +1,8 @@
-"""Upgrades a cluster of the tagged release under clients, takes that back, does it again, and writes a page about it.
+"""Upgrades from the last release under load, rolls back, upgrades again, and writes the output to a page.
 
-python -m perf.demos.tours.upgrade [--nodes 3] [--rate 20] [--out docs/tour-upgrade.md]
+python -m perf.demos.tours.upgrade [--nodes 3] [--rate 20] [--out dist/tours/upgrade.md]
 
-Each chapter checks what its sentences claim, so the tour is a test too.
+Each chapter verifies its claims, so the tour is also a test.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from perf.demos.tours.chapters import LAB
-from perf.demos.tours.record import Record, expect
+from perf.demos.tours.record import OUT_HELP, TOURS, Record, expect
 from perf.harness.cluster import dwctl
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import HEADS, LEGEND, calm_p99_ms, interruptions
@@ -28,7 +28,7 @@ from perf.upgrade.lab import Lab
 from perf.upgrade.traffic import Traffic
 from perf.upgrade.wheels import SLOW, TAGGED, THIS
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "tour-upgrade.md"
+PAGE = TOURS / "upgrade.md"
 FAILED = 1
 ORDER = "--waive backups --drain 2s"
 
@@ -43,22 +43,26 @@ class Tour:
 
     def forth(self) -> None:
         record = self._record
-        record.say(f"## From {TAGGED} to {THIS}")
+        record.say(f"## Upgrade from {TAGGED} to {THIS}")
         with self._act("upgrade", ends_at=THIS):
-            record.say("The checks find that this cluster has no backup. A real one should not waive that.")
+            record.say(
+                "The preflight checks find that this cluster has no backup. Do not waive that check in production."
+            )
             expect(record.show(f"dwctl upgrade plan {THIS}", code=4), "backups")
             record.show(f"dwctl upgrade start {THIS} --soak 20s {ORDER}")
         expect(record.show("dwctl upgrade status"), "finalize")
 
     def back(self) -> None:
-        self._record.say("## And back")
-        self._record.say(f"Nothing is finalised, so {TAGGED} can read all that was written meanwhile.")
+        self._record.say("## Roll back")
+        self._record.say(
+            f"The upgrade is not finalized, so {TAGGED} can read everything that was written since it started."
+        )
         with self._act("rollback", ends_at=TAGGED):
             self._record.show("dwctl upgrade rollback")
 
     def again(self) -> None:
         record = self._record
-        record.say("## Again, and for good")
+        record.say("## Upgrade again and finalize")
         with self._act("again", ends_at=THIS):
             record.show(f"dwctl upgrade start {THIS} --soak 0s {ORDER} --yes --no-wait")
             record.show("dwctl wait upgrade=upgraded")
@@ -67,8 +71,10 @@ class Tour:
 
     def slow_canary(self) -> None:
         record = self._record
-        record.say("## A release with a fault")
-        record.say(f"{SLOW} is {THIS} with a planted fault: every read waits for 0.7 s. Only the canary gets it.")
+        record.say("## Reject a faulty release")
+        record.say(
+            f"{SLOW} is {THIS} with an injected fault: every read takes 0.7 s longer. Only the canary installs it."
+        )
         with self._act("slow canary", ends_at=THIS):
             told = record.show(f"dwctl upgrade start {SLOW} --canary n2 --soak 2m {ORDER}", code=FAILED)
             expect(told, "rolled back", "it is slow")
@@ -83,24 +89,24 @@ class Tour:
             for row in interruptions(seen, began, ended, calm_ms=self._calm_p99_ms)
         ]
         lines = [("", *HEADS), ("---", "---", *("---:" for _ in HEADS[1:])), *rows]
-        record.say("## What the clients saw")
-        record.say("Each row is one restart of a daemon, with the requests from then until the next restart.")
+        record.say("## Client impact")
+        record.say("Each row covers one node restart and the requests until the next restart.")
         record.quote("\n".join(f"| {' | '.join(line)} |" for line in lines))
         record.quote("\n".join(f"* {line}" for line in LEGEND))
         if failed := [one for one in seen.requests if one.failed] or seen.wrong:
-            sys.exit(f"clients were let down {len(failed)} times, first by {failed[0]}")
+            sys.exit(f"{len(failed)} requests failed or returned wrong data; the first was {failed[0]}")
         retried = sum(bool(one.misses) for one in seen.requests)
         record.say(
-            f"""Of {len(seen.requests):,} requests none failed, and {retried} took more than one attempt. Before the
-            upgrade their p99 was {self._calm_p99_ms:.0f} ms. In the end all {objects:,} objects were read back, and
-            every byte was equal."""
+            f"""None of the {len(seen.requests):,} requests failed, and {retried} needed a retry. The p99 latency before
+            the upgrade was {self._calm_p99_ms:.0f} ms. All {objects:,} objects were read back and verified."""
         )
 
     def old_daemon(self) -> None:
         record = self._record
-        record.say("## The old daemon stays out")
-        record.say(f"The cluster is finalised, so {TAGGED} does not start on its data.")
+        record.say("## The old release no longer starts")
+        record.say(f"The upgrade is finalized, so {TAGGED} refuses to open the data directory.")
         record.show(f"dwctl dev stop n3 --dir {LAB}")
+        # The message comes from the old release, with its spelling.
         expect(record.show(f"slots/{TAGGED}/bin/dwd run -c {LAB}/n3/dwd.toml", code=FAILED), "finalised")
         record.show(f"dwctl dev down --dir {LAB}")
 
@@ -115,11 +121,11 @@ class Tour:
 
 
 def take(record: Record, *, nodes: int, rate: float) -> None:
-    record.say("# A tour of an upgrade")
+    record.say("# Upgrade tour")
     record.say(
-        f"""`make demo-upgrade` wrote this page. It ran each command below against {nodes} daemons on
-        {os.cpu_count()} cores, and copied what that printed. All the while, clients sent {rate:g} requests a second
-        through a load balancer. [What the clients saw](#what-the-clients-saw) is near the end."""
+        f"""`make demo-upgrade` generates this page by running each command on a cluster of {nodes} nodes that share
+        {os.cpu_count()} cores. Clients send {rate:g} requests per second through a load balancer; see
+        [Client impact](#client-impact)."""
     )
     _install(record)
     folder = record.folder / LAB
@@ -128,8 +134,8 @@ def take(record: Record, *, nodes: int, rate: float) -> None:
         lab = Lab(folder, record.folder / "slots")
         lab.relax_objectives()
         record.say(
-            """All nodes share this machine, so each start of a daemon slows the others. That would burn the objectives
-            of latency, and stop the upgrade. So this cluster's objectives allow a request ten seconds."""
+            """All nodes share one machine, so each restart slows the others. That would violate the latency objectives
+            and stop the upgrade, so the tour raises their thresholds to ten seconds."""
         )
         with lab.traffic(rate) as traffic:
             tour = Tour(record, lab, traffic)
@@ -144,10 +150,10 @@ def take(record: Record, *, nodes: int, rate: float) -> None:
 
 
 def _install(record: Record) -> None:
-    record.say("## Releases side by side")
+    record.say("## Install releases side by side")
     record.say(
-        f"""The wheel of {TAGGED} is built from its commit, and that of {THIS} from this tree. Each is signed, and
-        installed into a slot. Here the slots borrow the libraries of the environment in `$ENV`."""
+        f"""The {TAGGED} wheel is built from its commit, and the {THIS} wheel from the working tree. Each is signed and
+        installed into a slot. The slots share the libraries of the environment in `$ENV`."""
     )
     record.do(f"ENV={shlex.quote(sys.prefix)}")
     record.show("dwd slot keygen release.key && dwd slot trust release.key.pub --slots slots")
@@ -161,14 +167,13 @@ def _install(record: Record) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--rate", type=float, default=20.0, help="requests a second")
-    parser.add_argument("--out", type=Path, default=PAGE, help="it is written after a good tour")
+    parser.add_argument("--rate", type=float, default=20.0, help="requests per second")
+    parser.add_argument("--out", type=Path, default=PAGE, help=OUT_HELP)
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with tempfile.TemporaryDirectory() as folder, closing(Record(Path(folder).resolve())) as record:
         take(record, nodes=arguments.nodes, rate=arguments.rate)
-        arguments.out.write_text(record.page())
-    print(f"wrote {arguments.out}")
+        record.write(arguments.out)
 
 
 if __name__ == "__main__":
