@@ -86,7 +86,10 @@ def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> I
     if changing := [one.group for one in picture.groups if one.configuration.is_joint]:
         yield f"a voter change is in progress in {_groups(changing)}"
     if cost.unreadable:
-        yield f"{', '.join(cost.unreadable)} blocks would be unreadable: it stores the last copies that they need"
+        yield (
+            f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: "
+            "it stores the last copies that they need"
+        )
 
 
 def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains) -> Iterator[tuple[str, bool]]:

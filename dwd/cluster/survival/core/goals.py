@@ -104,7 +104,8 @@ class GoalChecker:
             return _at_risk(reason, down)
         for scheme in aim.stock.blocks:
             if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.in_use)) is not None:
-                reason = f"{scheme.scheme} blocks would be unreadable without {self._now.named(goal, domain)}"
+                lost = self._now.named(goal, domain)
+                reason = f"blocks with profile {scheme.scheme} would be unreadable without {lost}"
                 moving = len(self._now.devices) == len(self._mended.devices)
                 return _at_risk(reason, "wait until blocks have moved: `dwctl heal status`" if moving else down)
         doubts = aim.stock.doubts()
