@@ -25,7 +25,7 @@ from tests.integration.upgrading import require_tag
 
 pytestmark = pytest.mark.integration
 WITH_BACKUPS = RELEASES[1:]
-SHORT_CERTIFICATE = "certificate is not renewed"
+SHORT_CERTIFICATE = "cannot renew this node's certificate"
 """A daemon logs this when it starts with a recovered certificate, which lasts one day."""
 
 
@@ -70,7 +70,7 @@ def test_stopped_cluster_goes_to_the_next_series_from_every_release(
     regions[0].source = None
     before = hashes_of_files(regions[0].root)
     refused = regions[0].dwd("run")
-    assert (refused.code != 0, "finalised at dwd 2.0" in refused.err) == (True, True), refused
+    assert (refused.code != 0, "finalized at dwd 2.0" in refused.err) == (True, True), refused
     assert hashes_of_files(regions[0].root) == before
 
 

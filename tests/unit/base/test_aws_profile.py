@@ -19,7 +19,7 @@ def test_keys_come_from_either_file() -> None:
 
 
 def test_profile_without_keys_says_who_makes_them() -> None:
-    with pytest.raises(InvalidArgument, match="made by its role_arn"):
+    with pytest.raises(InvalidArgument, match="gets them through role_arn"):
         keys_in_profile(CREDENTIALS, "[profile role]\nrole_arn = x\n", "role")
     with pytest.raises(NotFound):
         keys_in_profile(CREDENTIALS, CONFIG, "other")

@@ -46,7 +46,7 @@ def install(site: Path, name: str, version: str, *needs: str, form: str = "dist-
 def test_version_is_judged_by_both_bounds(tmp_path: Path, version: str, fits: bool) -> None:
     install(tmp_path, "dwd", "1.1.0", "web-server<3.15,>=3.14.1")
     install(tmp_path, "Web_Server", version)
-    refusal = f"web-server {version} is installed, but dwd needs web-serverweb-server<3.15,>=3.14.1"
+    refusal = f"web-server {version} is installed, but dwd needs web-server<3.15,>=3.14.1"
     assert list(dependency_faults([str(tmp_path)])) == ([] if fits else [refusal])
 
 

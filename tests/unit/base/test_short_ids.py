@@ -33,7 +33,7 @@ def test_those_that_begin_alike_are_listed_when_several_do() -> None:
 def test_nothing_is_found_when_no_id_begins_like_it(wanted: str) -> None:
     with pytest.raises(NotFound) as refused:
         chosen(wanted)
-    assert refused.value.hint == "`dwctl node list` shows them"
+    assert refused.value.hint == "run `dwctl node list` to list them"
 
 
 def test_two_letters_are_no_id_even_when_they_fit_one_only() -> None:

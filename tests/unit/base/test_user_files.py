@@ -40,7 +40,7 @@ def test_text_is_the_same_however_it_was_saved(
 @pytest.mark.parametrize("content", [b"a\r\nK\xf6ln", b"one\n" + "appended".encode("utf-16-le")])
 def test_the_line_is_named_when_its_encoding_is_unknown(file: Path, content: bytes) -> None:
     file.write_bytes(content)
-    with pytest.raises(OSError, match="not UTF-8 in line 2"):
+    with pytest.raises(OSError, match="line 2 is not valid UTF-8"):
         read_text(file)
 
 
@@ -76,7 +76,7 @@ def test_settings_are_read_from_utf16_and_refused_when_too_deep(file: Path) -> N
     assert load(file, {}).node.name == "n7"
     for value in ("[" * 3000 + "]" * 3000, "9" * 5000, "0x" + "f" * 5000):
         file.write_text(f"[raft]\ntick_ms = {value}")
-        with pytest.raises(InvalidArgument, match="not TOML"):
+        with pytest.raises(InvalidArgument, match="not valid TOML"):
             load(file, {})
 
 
@@ -92,5 +92,5 @@ def test_profiles_of_a_node_are_not_taken_for_missing_when_in_a_code_page(
     file.write_bytes(b"[a]\n# J\xf6rg\n")
     for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
         monkeypatch.setenv(name, str(file))
-    with pytest.raises(InvalidArgument, match="not UTF-8 in line 2"):
+    with pytest.raises(InvalidArgument, match="line 2 is not valid UTF-8"):
         host_keys("a")

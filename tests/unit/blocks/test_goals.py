@@ -52,7 +52,7 @@ def test_auto_chooses_what_keeps_the_goal_and_a_profile_that_breaks_it_is_refuse
     assert choose(low, zones).profile.scheme == "rs-4-1"
     assert choose(replace(low, goal=Goal.ZONE), zones).profile.scheme == "rs-2-1"
     assert choose(replace(low, goal=Goal.RACK), racks).profile.scheme == "rs-2-1"
-    with pytest.raises(InvalidArgument, match="rs-4-1 does not survive the loss of a zone"):
+    with pytest.raises(InvalidArgument, match=r"rs-4-1 on .* does not meet .* surviving the loss of a zone"):
         validate(Policy(profile="rs-4-1", goal=Goal.ZONE, allow_fallback=True), zones)
 
 
@@ -85,6 +85,6 @@ async def test_a_fragment_stays_in_the_zone_of_its_dead_device(tmp_path: Path) -
 async def test_a_write_that_cannot_keep_the_goal_is_refused_unless_the_bucket_allows_a_fallback(tmp_path: Path) -> None:
     async with MemoryCluster(tmp_path, nodes=3) as cluster:  # all in one zone
         policy = Policy(profile="replica-3", goal=Goal.ZONE)
-        with pytest.raises(Busy, match="and that of a zone"):
+        with pytest.raises(Busy, match="and the loss of a zone"):
             await put(cluster, policy)
         assert (await put(cluster, replace(policy, allow_fallback=True))).profile == "replica-3"

@@ -204,7 +204,7 @@ async def test_copies_never_share_a_device_when_one_of_three_is_full(
         full = cluster.device(cluster.devices_of(NodeId(2))[0])
         fill(monkeypatch, cluster, full)
         for _ in range(3):
-            with pytest.raises(NoSpace, match=f"device {full.id:016x} of node {2:016x} is full"):
+            with pytest.raises(NoSpace, match=f"device {full.id:016x} on node {2:016x} is full"):
                 await put(cluster, BIG, "replica-3")
         store = cluster.stores[NodeId(1)]
         policy = Policy(profile="replica-3", allow_fallback=True)

@@ -36,7 +36,7 @@ def test_what_a_bucket_says_is_shown(dwctl: Dwctl, node: Node) -> None:
         policy='{"Statement":[]}',
     )
     told = dwctl("access", "show", "photos").out
-    assert "photos of ann: PUBLIC" in told
+    assert "photos, owned by ann: PUBLIC" in told
     assert "granted    READ to ann" in told
     assert '"Statement": []' in told
 

@@ -30,7 +30,7 @@ def test_add_reads_secrets_from_a_file_and_from_standard_input(
     request = node.asked[0][1]
     assert (request.secret, request.secret_url, request.severities) == ("SECRET KEY", URL, ["warning", "critical"])
     assert request.opsgenie.priorities == {"info": "P4"}
-    assert "takes critical alerts with node=n1, and reports\nnext: dwctl alert test chat" in ran.out
+    assert "sends critical alerts with node=n1, and reports to https://h\nnext: dwctl alert test chat" in ran.out
 
 
 @pytest.mark.parametrize("option", ["--url-file", "--secret-file", "--endpoint"])

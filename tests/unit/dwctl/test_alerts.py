@@ -101,14 +101,17 @@ def test_list_says_when_nobody_is_told(dwctl: Dwctl, node: Any) -> None:
     node.answers["ListAlerts"] = pb.ListAlertsReply(alerts=[ALERT], dead_letters=2, stale=True)
     ran = dwctl("alert", "list")
     assert ran.out.splitlines()[1] == "a1\tcritical\tmuted\t-\tNodeDown\tsilence s3\tNode n2\\x1b is down"
-    assert all(words in ran.err for words in ("nobody is told", "2 messages could not", "no leader"))
+    assert all(
+        words in ran.err
+        for words in ("no notification channels are configured", "2 messages could not", "no reachable leader")
+    )
 
 
 def test_show_ends_with_the_command_that_helps(dwctl: Dwctl, node: Any) -> None:
     node.answers["GetAlert"] = pb.GetAlertReply(alert=ALERT)
     lines = dwctl("alert", "show", "a1").out.splitlines()
     assert lines[0] == "a1: Node n2\\x1b is down (critical, firing)"
-    assert lines[-2:] == ["  told: nobody", "  what helps: dwctl why node/n2"]
+    assert lines[-2:] == ["  notified: nobody", "  suggested action: dwctl why node/n2"]
 
 
 def test_history_shows_no_mtta_when_nothing_was_acknowledged(dwctl: Dwctl, node: Any) -> None:
@@ -121,9 +124,11 @@ def test_history_shows_no_mtta_when_nothing_was_acknowledged(dwctl: Dwctl, node:
 
 def test_status_and_top_show_alerts() -> None:
     status = admin_pb2.ClusterStatusReply(alerts=admin_pb2.AlertCounts(critical=1, muted=2), now_unix_ms=61_000)
-    assert alerts_line(status) == "alerts: 1 critical, 2 muted (dwctl alert list); no notification channel is configured"
+    assert (
+        alerts_line(status) == "alerts: 1 critical, 2 muted (dwctl alert list); no notification channel is configured"
+    )
     assert not alerts_line(admin_pb2.ClusterStatusReply())
     shown = {one.name: one for one in panels(diagnosis_pb2.Overview(status=status, alerts=[ALERT]), Rates())}
     (row,) = shown["alerts"].rows
     assert [cell.text for cell in row.cells[:3]] == ["critical", "a1", "muted"]
-    assert ("what helps", ALERT.command) in row.details()
+    assert ("remedy", ALERT.command) in row.details()

@@ -187,7 +187,7 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
     }
     ran = dwctl(*sample(name), *(["--json"] if as_json else []))
     assert ran.code == 4, ran
-    assert "say --yes" in ran.err
+    assert "pass --yes" in ran.err
     assert node.changed == ["PlanLayout"] * (name == "layout revert")  # it is staged, to be shown; nothing is in force
 
 
@@ -222,7 +222,7 @@ def test_no_is_no_when_a_person_is_asked(
     monkeypatch.setattr("sys.stdin.readline", lambda: answer)
     ran = dwctl("user", "disable", "ann")
     assert (ran.code, node.changed) == (4, [])
-    assert "from now on? [y/N]" in ran.err
+    assert "Disable all access for user ann? [y/N]" in ran.err
 
 
 @pytest.mark.usefixtures("person")
@@ -240,7 +240,7 @@ def test_only_the_name_is_a_yes_when_something_is_destroyed(
     monkeypatch.setattr("sys.stdin.readline", lambda: answer)
     ran = dwctl("bucket", "delete", "photos")
     assert (ran.code, node.changed) == (code, [] if code else ["DeleteBucket"])
-    assert "Type photos to go on: " in ran.err
+    assert "Type photos to continue: " in ran.err
 
 
 def test_a_verb_has_a_dry_run_unless_it_changes_nothing() -> None:

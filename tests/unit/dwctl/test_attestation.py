@@ -47,7 +47,7 @@ def test_report_counts_its_last_day_whole_and_tells_of_gaps_and_violations(dwctl
     shown = dwctl("compliance", "report", "iso27001", "--from", "2024-10-04", "--to", "2024-10-04").out
     asked = node.asked[-1][1]
     assert (asked.from_unix_ms, asked.to_unix_ms) == (START, START + DAY_MS)
-    assert all(text in shown for text in ("1 gap of 24 h", "no attestation", "n2 has no TLS", "97%"))
+    assert all(text in shown for text in ("1 gap totaling 24 h", "not an attestation", "n2 has no TLS", "97%"))
     assert dwctl("compliance", "report", "pci", "--out", "report.doc").code == 2
     assert dwctl("compliance", "report", "pci", "--from", "lately").code == 2
 

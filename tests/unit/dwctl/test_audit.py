@@ -92,7 +92,7 @@ def test_proof_comes_with_the_very_verifier_that_dwctl_runs(dwctl: Dwctl, node: 
     node.answers["ProveRecord"] = pb.RecordProof(proof=PROOF.read_text())
     assert dwctl("audit", "prove", "3", str(tmp_path / "p"), "--with-verifier").code == 0
     assert (tmp_path / "verify-audit.py").read_bytes() == Path(verifier.__file__).read_bytes()
-    assert dwctl("audit", "verify", str(tmp_path / "p"), "--key", KEY).out.startswith("record 3 is in the trail")
+    assert dwctl("audit", "verify", str(tmp_path / "p"), "--key", KEY).out.startswith("record 3 is in the audit log")
 
 
 def test_file_is_verified_only_with_a_pinned_key_and_without_a_cluster(dwctl: Dwctl, tmp_path: Path) -> None:

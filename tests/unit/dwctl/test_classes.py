@@ -31,7 +31,7 @@ def test_classify_and_hold_ask_only_when_a_bucket_gains_object_lock(dwctl: Dwctl
     lines = (("classify", "charts", "internal", "--tag", "a=b"), ("hold", "place", "case", "phi", "--reason", "suit"))
     assert [dwctl("compliance", *line).code for line in lines] == [0, 0]
     node.answers["PlanClassChange"] = pb.ClassChanges(gain_lock=["charts"])
-    assert all("object lock for good" in dwctl("compliance", *line).err for line in lines)
+    assert all("object lock will be enabled permanently" in dwctl("compliance", *line).err for line in lines)
     assert node.changed == ["Classify", "PlaceLegalHold"]
 
 
@@ -85,4 +85,4 @@ def test_crypto_claims_no_certificate_even_with_a_provider(dwctl: Dwctl, node: N
     old = pb.KeyAge(kind="keyring", days=731, days_max=730)
     node.answers["GetCrypto"] = pb.CryptoStanding(fips_mode=True, fips_provider="Provider 3", ages=[old])
     out = dwctl("compliance", "crypto").out
-    assert all(text in out for text in ("Provider 3", "dwd has no certificate under FIPS 140-3 or 140-2", "TOO OLD"))
+    assert all(text in out for text in ("Provider 3", "dwd is not certified under FIPS 140-3 or 140-2", "TOO OLD"))

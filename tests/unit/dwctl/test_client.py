@@ -179,7 +179,7 @@ def test_node_of_an_older_recovery_epoch_is_passed_over(
 ) -> None:
     with (
         serving(cluster, credentials, Asked(told)) as addresses,
-        nullcontext() if taken else pytest.raises(SafetyRefused, match="left behind"),
+        nullcontext() if taken else pytest.raises(SafetyRefused, match="fenced by a quorum recovery"),
         connect(read_cluster(cluster)) as client,
     ):
         assert [client.address] == addresses

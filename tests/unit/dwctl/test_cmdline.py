@@ -198,11 +198,11 @@ def test_a_misspelt_command_gets_a_suggestion(dwctl: Dwctl, said: str, meant: st
 
 
 def test_nothing_is_suggested_when_nothing_is_alike(dwctl: Dwctl) -> None:
-    assert "`dwctl bucket --help` shows" in dwctl("bucket", "xyzzy").err
+    assert "run `dwctl bucket --help`" in dwctl("bucket", "xyzzy").err
 
 
 def test_mistake_with_the_quotes_of_a_query_is_named(dwctl: Dwctl) -> None:
-    assert "into quotes" in dwctl("sql", "select", "1").err
+    assert "in quotes" in dwctl("sql", "select", "1").err
     assert "single quotes" in dwctl("sql", "select 1 limit ", "-p", "n:int=3").err
 
 

@@ -19,7 +19,7 @@ def test_enable_says_what_is_refused_and_missing_before_it_changes_anything(dwct
     node.answers["PlanFramework"] = pb.FrameworkPlan(title="HIPAA for phi", refuses=[promise], missing=["no TLS"])
     node.answers["EnableFramework"] = pb.ComplianceStatus(checks=[TLS])
     out = dwctl("compliance", "enable", "hipaa", "--bucket", "phi", "--dry-run").out
-    assert all(text in out for text in ("Plain HTTP is refused.", "Missing now:\n  no TLS"))
+    assert all(text in out for text in ("Plain HTTP is refused.", "Currently missing:\n  no TLS"))
     assert [name for name, _ in node.asked] == ["PlanFramework"]
     ran = dwctl("compliance", "enable", "hipaa", "--bucket", "phi", "--yes")
     assert "HIPAA for phi is enabled: 1 enforced" in ran.err

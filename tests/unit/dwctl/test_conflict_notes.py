@@ -15,7 +15,7 @@ from tests.unit.dwctl.conftest import Node, Ran
     ("words", "note"),
     [
         ("strategy bkt keep-all", "even if a client deletes it"),
-        ("strategy bkt manual", "count against quotas"),
+        ("strategy bkt manual", "count toward quotas"),
     ],
 )
 def test_risk_is_named_when_it_is_taken(dwctl: Callable[..., Ran], node: Node, words: str, note: str) -> None:

@@ -115,7 +115,7 @@ def test_written_settings_are_what_a_daemon_reads(folder: DevFolder) -> None:
 
 def test_damaged_or_missing_plan_says_what_to_do(folder: DevFolder) -> None:
     folder.plan.write_text("{}")
-    with pytest.raises(InvalidArgument, match="cannot be read"):
+    with pytest.raises(InvalidArgument, match="cannot read"):
         load_plan(folder)
     folder.plan.unlink()
     with pytest.raises(NotFound) as caught:
@@ -137,7 +137,7 @@ def test_pid_that_belongs_to_another_program_does_not_count(folder: DevFolder) -
     for damage in ("", "x", "999999999"):
         folder.pid("n1").write_text(damage)
         assert processes.live_pid(folder, "n1") is None
-    with pytest.raises(Unavailable, match="does not run"):
+    with pytest.raises(Unavailable, match="is not running"):
         processes.signal_node(folder, "n1", signal.SIGKILL)
 
 
@@ -279,7 +279,7 @@ def test_cluster_has_not_settled_when_a_device_waits_for_an_automatic_layout() -
 
 def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open(folder: DevFolder) -> None:
     started(folder, "n1")
-    with pytest.raises(DwError, match="running without the door"):
+    with pytest.raises(DwError, match="running without the PostgreSQL listener"):
         cluster.up(folder, nodes=3, profile="auto", report=print, sql=True)
     open_sql(folder, load_plan(folder))
     plan = load_plan(folder)

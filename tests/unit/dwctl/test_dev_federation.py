@@ -115,5 +115,5 @@ def test_regions_that_cannot_be_made_are_refused(said: str, witness: str) -> Non
 
 def test_no_federation_is_planned_over_a_cluster(tmp_path: Path) -> None:
     make_plan(DevFolder(root=tmp_path), nodes=1, profile="auto")
-    with pytest.raises(InvalidArgument, match="holds a cluster"):
+    with pytest.raises(InvalidArgument, match="already contains a cluster"):
         plan_federation(DevFolder(root=tmp_path), FederationSpec(regions=("eu", "us")))

@@ -85,7 +85,7 @@ def test_scrub_status_shows_progress_and_leaves_out_devices_that_were_given_up(d
     out = dwctl("scrub", "status").out
     assert "25% of 100 B" in out
     assert "job-7" in out
-    assert "does not answer" in out
+    assert "no response" in out
     assert "d3" not in out
 
 

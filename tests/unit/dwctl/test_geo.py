@@ -126,7 +126,7 @@ async def test_one_key_under_way_is_found_in_three_round_trips(world: World, geo
     assert (ran.code, differences(ran)) == (1, [("k7", "us", "under way")])
     kinds = (CompareRoot, TellLeaves, TellSightings)
     assert tuple(type(ask) for _, _, ask in world.wires.carried if isinstance(ask, kinds)) == kinds
-    assert "merely under way" in (await geo(eu, "verify")).err
+    assert "still in transit" in (await geo(eu, "verify")).err
 
 
 @pytest.mark.parametrize("asked", [0, 1])

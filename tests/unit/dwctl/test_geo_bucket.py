@@ -12,7 +12,7 @@ def test_only_what_is_given_and_confirmed_is_changed(dwctl: Callable[..., Ran], 
     info = pb.BucketRegionsInfo(bucket="b", regions=["eu", "us"], consistency="quorum", quorum=2)
     node.answers.update(GetBucketRegions=info, SetBucketRegions=info)
     assert "quorum (2 of 2 regions)" in dwctl("geo", "bucket", "b").out
-    assert "is no consistency" in dwctl("geo", "bucket", "b", "--consistency", "firm").err
+    assert "invalid consistency level" in dwctl("geo", "bucket", "b", "--consistency", "firm").err
     assert dwctl("geo", "bucket", "b", "--regions", "eu").code != 0
     assert not node.changed
 

@@ -48,7 +48,7 @@ def test_replay_favours_the_same_region_on_either_side_and_spares_the_rest(dwctl
     node.answers["ListConflicts"] = pb.ListConflictsReply(conflicts=[between(*one) for one in sides])
     node.answers["ResolveConflict"] = pb.ConflictOutcome()
     verb = ("geo", "conflict", "replay", "bkt")
-    assert "no such decision" in dwctl(*verb, "k", "--id", "ff").err
+    assert "no record of that decision" in dwctl(*verb, "k", "--id", "ff").err
     planned = [(one["key"], one["result"]) for one in dwctl(*verb, "k", "--dry-run", "--json").document["conflicts"]]
     assert (planned, node.changed) == ([("same", "would keep loser"), ("swapped", "would keep current")], [])
     for key, keep, suffix in (("k", "current", ""), ("own", "both", ".old"), ("usual", "both", "")):

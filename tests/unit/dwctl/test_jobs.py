@@ -61,7 +61,7 @@ def test_job_is_followed_to_its_end_and_its_result_printed(
     told = capsys.readouterr()
     assert told.out == "j7 done: all moved\n"
     assert told.err.count("j7  move") == 1
-    assert "j7  move (2/2)  1 of 10 blocks  waits for: n2 is down" in told.err
+    assert "j7  move (2/2)  1 of 10 blocks  waiting for: n2 is down" in told.err
 
 
 @pytest.mark.usefixtures("person")
@@ -129,7 +129,7 @@ def test_interrupt_leaves_the_job_running_and_prints_its_id(dwctl: Dwctl, node: 
     node.stream = interrupted  # type: ignore[method-assign]
     ran = dwctl("job", "watch", "j7")
     assert ran.code == 130
-    assert "j7 goes on" in ran.err
+    assert "j7 is still running" in ran.err
     assert "SetJob" not in [method for method, _ in node.asked]
 
 
@@ -150,7 +150,7 @@ def test_another_node_is_asked_when_the_first_goes_away(
     monkeypatch.setattr("dwctl.jobs.AGAIN_SECONDS", 0.0)
     start(node, yes=True)
     told = capsys.readouterr()
-    assert "asking other nodes: the node went away" in told.err
+    assert "trying other nodes: the node went away" in told.err
     assert told.out == "j7 done\n"
 
 
@@ -161,7 +161,7 @@ def test_jobs_are_listed_and_shown(dwctl: Dwctl, node: Node) -> None:
     assert row[:5] == ["j7", "node.drain", "node=n4", "running", "move (2/2)"]
     node.answers["GetJob"] = shown
     told = dwctl("job", "show", "j7").out
-    assert "steps     mark (done), move (now)" in told
+    assert "steps     mark (done), move (current)" in told
     assert "created   5.0 s ago" in told
     assert dwctl("job", "show", "j7", "--json").document["runner_name"] == "n2"
 
@@ -186,7 +186,7 @@ def test_why_names_what_a_thing_waits_for(dwctl: Dwctl, node: Node) -> None:
     )
     assert dwctl("why", "j7").out.splitlines() == [
         "job j7: node.drain is paused",
-        "  j7 waits for an operator",
+        "  j7 is waiting for an operator",
         "    next: dwctl job resume j7",
     ]
 

@@ -20,7 +20,7 @@ def test_rules_are_shown_with_how_far_they_are_carried_out(dwctl: Dwctl, node: N
     ]
     node.answers["ShowLifecycle"] = pb.ShowLifecycleReply(bucket="b", rules=[RULE], passes=passes, day_seconds=10)
     shown = dwctl("lifecycle", "show", "b").out
-    for words in ("logs: keys under 'logs/'", "1: not looked at yet", "2: done", "at logs/k", "a day lasts 10 s"):
+    for words in ("logs: keys under 'logs/'", "1: not scanned yet", "2: done", "at logs/k", "a lifecycle day is 10 s"):
         assert words in shown
     node.answers["ShowLifecycle"] = pb.ShowLifecycleReply(bucket="b")
     assert "no lifecycle rules" in dwctl("lifecycle", "show", "b", "--dry-run").out
@@ -34,8 +34,8 @@ def test_dry_run_says_what_goes_next_and_why(dwctl: Dwctl, node: Node) -> None:
     node.answers["ShowLifecycle"] = pb.ShowLifecycleReply(rules=[RULE], coming=coming, scanned=5, more=True)
     ran = dwctl("lifecycle", "show", "b", "--dry-run", "--limit", "2")
     assert "logs/a" in ran.out
-    assert "stays, it is locked" in ran.out
-    assert "there is more; nothing was done" in ran.err
+    assert "skipped (locked)" in ran.out
+    assert "more not shown; nothing was changed" in ran.err
     request = node.asked[-1][1]
     assert (request.preview, request.limit) == (True, 2)
 

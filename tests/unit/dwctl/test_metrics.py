@@ -55,7 +55,7 @@ def test_query_sends_its_options_and_prints_exact_values_into_a_pipe(dwctl: Dwct
     assert (query.read, query.quantile, query.by) == ("quantile", 0.999, ["node", "status"])
     assert [(m.label, m.match, m.value) for m in query.where] == [("status", "=~", "5.."), ("key", "!=", "a=b")]
     assert ran.out.splitlines()[1:] == ["n1\t2026-03-01 12:00:00Z\t1234567.5", "n1\t2026-03-01 12:02:00Z\t0"]
-    assert "without the numbers of n2" in ran.err
+    assert "no response from n2" in ran.err
     assert dwctl("metrics", "query", "gateway.sent", "--promql").out == "sum(x)\n"
 
 
@@ -83,7 +83,7 @@ def test_graph_fits_the_terminal_whatever_the_values(width: int, values: tuple[f
     for coloured in (True, False):
         drawn = texts(graph(found, width=width, rows=13, coloured=coloured))
         assert max(map(len, drawn)) <= width
-        assert ("\x1b" in "".join(drawn), drawn[-1][:11]) == (False, "and 2 lower")
+        assert ("\x1b" in "".join(drawn), drawn[-1][:19]) == (False, "2 series with lower")
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ def test_locate_marks_fragments_that_are_away_and_names_the_next_page(node: Node
 
 def test_locate_names_the_shard_when_the_object_has_no_blocks(node: Node, dwctl: Callable[..., Ran]) -> None:
     node.answers["LocateObject"] = pb.ObjectPlacement(inline=True, shard=3)
-    assert "its bytes lie in shard 3" in dwctl("object", "locate", "photos", "note").out
+    assert "its data is stored inline in shard 3" in dwctl("object", "locate", "photos", "note").out
 
 
 def test_versions_shows_delete_markers_and_goes_on_within_the_key(node: Node, dwctl: Callable[..., Ran]) -> None:

@@ -118,7 +118,7 @@ def test_list_tells_days_left(dwctl: Dwctl, node: Node) -> None:
     found = [info("ann", days=12), info("bea", days=-3, state="expired"), info("old", days=0)]
     node.answers["ListOperators"] = pb.ListOperatorsReply(operators=found, known=True, now_unix_ms=NOW_MS)
     ran = dwctl("operator", "list")
-    assert [line.split("\t")[3] for line in ran.out.splitlines()[1:]] == ["12 days", "expired", "not known"]
+    assert [line.split("\t")[3] for line in ran.out.splitlines()[1:]] == ["12 days", "expired", "unknown"]
     told = dwctl("operator", "list", "--json").document["operators"]
     assert [one["days_left"] for one in told] == [12.0, -3.0, None]
     assert "12 days" in dwctl("operator", "show", "ann").out

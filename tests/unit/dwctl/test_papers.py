@@ -96,9 +96,9 @@ def test_papers_name_the_operator_and_its_cluster(context: ClusterContext) -> No
     [
         (lambda content: b"", "is empty"),
         (lambda content: b"\n", "is empty"),
-        (lambda content: content[: len(content) // 2], "is cut off"),
-        (lambda content: content.replace(b"M", b"!"), "in PEM that can be read"),
-        (lambda content: b"hello", "in PEM that can be read"),
+        (lambda content: content[: len(content) // 2], "is truncated"),
+        (lambda content: content.replace(b"M", b"!"), "contains no valid PEM"),
+        (lambda content: b"hello", "contains no valid PEM"),
     ],
 )
 def test_file_is_named_with_what_is_wrong_when_it_is_damaged(
@@ -247,7 +247,7 @@ def test_node_that_trusts_another_authority_is_named(
     address = listening(authority, trusting=other.certificate)
     found = refusal(at(context, address))
     assert (type(found), found.code) == (Unauthenticated, "dwctl.refused_by_node")
-    assert f"{address} ends the connection when it sees the certificate of operator ann" in found.message
+    assert f"{address} rejects the certificate of operator ann" in found.message
 
 
 def test_node_says_that_our_certificate_has_expired_when_clocks_differ(
@@ -323,8 +323,8 @@ def test_each_address_is_told_when_nobody_listens_or_speaks(
         found = refusal(at(context, mute, "127.0.0.1:1", "nowhere.onion:7400", "127.0.0.2"))
     assert (type(found), exit_code(found)) == (Unavailable, Exit.UNAVAILABLE)
     assert f"{mute} accepts connections but does not respond" in found.message
-    assert "127.0.0.1:1 refuses: Connection refused" in found.message
-    assert "127.0.0.2 refuses: not an address" in found.message
+    assert "127.0.0.1:1 is unreachable: Connection refused" in found.message
+    assert "127.0.0.2 is unreachable: invalid address" in found.message
     assert "systemctl status dwd" in found.hint
 
 
@@ -333,4 +333,4 @@ def test_trouble_with_identity_is_reported_before_nodes_that_are_down(
 ) -> None:
     found = refusal(at(context, "127.0.0.1:1", listening(other)))
     assert found.code == "dwctl.other_cluster"
-    assert "127.0.0.1:1 refuses" in found.message
+    assert "127.0.0.1:1 is unreachable" in found.message

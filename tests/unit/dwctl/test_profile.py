@@ -50,7 +50,7 @@ def test_profiles_say_what_the_cluster_lacks_for_them(dwctl: Dwctl, node: Node) 
     rows = [line.split("\t") for line in ran.out.splitlines()]
     assert rows[1] == ["auto", "rs-4-2", "reed-solomon", "1.50", "2", "6", "fits"]
     assert rows[2][-1] == "needs 9 devices, but the cluster has 6"
-    assert "buckets that name none get auto" in ran.err
+    assert "default profile auto" in ran.err
     assert dwctl("profile", "list", "--json").document["profiles"][1]["missing"] == rows[2][-1]
 
 
@@ -58,9 +58,9 @@ def test_an_explanation_names_reasons_price_and_what_is_written_meanwhile(dwctl:
     node.answers["ExplainProfile"] = WHY
     ran = dwctl("profile", "explain", "--tier", "smb", "--nodes", "6")
     assert ran.out.splitlines()[:2] == ["auto is stored as rs-4-2 on 6 devices on 6 nodes", "  tier smb: 2 losses"]
-    assert "1.50 bytes on devices for a byte; blocks below 128 KiB as replica-3" in ran.out
+    assert "1.50 raw bytes per byte stored; blocks smaller than 128 KiB use replica-3" in ran.out
     assert "survives  the loss of 2 devices, or 2 nodes" in ran.out
-    assert "in place  rs-3-2 while too few devices are up" in ran.out
+    assert "alternate rs-3-2 while too few devices are up" in ran.out
     assert "fallback  replica-2 (if the bucket allows it)" in ran.out
     (method, request) = node.asked[-1]
     assert (method, request.tier, request.nodes, request.is_bucket) == ("ExplainProfile", "smb", 6, False)
@@ -72,8 +72,11 @@ def test_an_explanation_names_reasons_price_and_what_is_written_meanwhile(dwctl:
     node.answers["ExplainProfile"] = lacking
     out = dwctl("profile", "explain", "b").out
     assert "bucket b: rs-4-2 is stored as replica-3" in out
-    assert "1.50 bytes on devices for a byte as rs-4-2;" in out
-    assert "rs-4-2 needs 6 devices, but the cluster has 3; until then, data is written as replica-3 and upgraded later" in out
+    assert "1.50 raw bytes per byte stored as rs-4-2;" in out
+    assert (
+        "rs-4-2 needs 6 devices, but the cluster has 3; until then, data is written as replica-3 and upgraded later"
+        in out
+    )
 
 
 def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) -> None:
@@ -84,7 +87,7 @@ def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) ->
     node.answers["ShowQuota"] = lifecycle_pb2.QuotaInfo(bytes=2048, used_bytes=1024)
     assert "auto (replica-3)" in dwctl("bucket", "list").out
     ran = dwctl("bucket", "show", "b")
-    assert ran.out.startswith("bucket b of o")
+    assert ran.out.startswith("bucket b, owned by o")
     assert "tier smb: 2 losses" in ran.out
     assert [request.is_bucket for method, request in node.asked if method == "ExplainProfile"] == [True]
     assert dwctl("bucket", "show", "b", "--json").document["explanation"]["stored_as"]["scheme"] == "rs-4-2"
@@ -110,17 +113,17 @@ def test_a_bucket_tells_its_promise_and_how_many_blocks_hold_it(dwctl: Dwctl, no
         stored=[heal_pb2.StoredUnder(profile="replica-3", missing=1, lent=True, blocks=120)],
     )
     out = dwctl("bucket", "show", "b").out
-    assert "tolerates the loss of 2 devices; 60 of 120 blocks hold it now (counted 4.0 s ago)" in out
+    assert "tolerates the loss of 2 devices; 60 of 120 blocks meet this now (counted 4.0 s ago)" in out
     assert "  1 cannot be read now\n  2 survive no further loss\n  57 survive the loss of 1 device\n" in out
-    assert "stored    120 as replica-3 1 missing on loan" in out
+    assert "stored    120 as replica-3 1 missing on temporary devices" in out
     document = dwctl("bucket", "show", "b", "--json").document["holding"]
     assert (document["blocks"], document["holding"]) == (120, 60)
     assert document["less"][2] == {"survives": 1, "blocks": 57}
     node.answers["BucketHolding"] = VersionRefused("dwctl.earlier_daemon", "an earlier dwd, which does not know this")
-    assert "promises" not in dwctl("bucket", "show", "b").out
+    assert "tolerates the loss" not in dwctl("bucket", "show", "b").out
     assert dwctl("bucket", "show", "b", "--json").document["holding"] is None
     node.answers["BucketHolding"] = heal_pb2.BucketHoldingReply(promised=2, unknown="nobody knows")
-    assert "how many blocks hold it is not known: nobody knows" in dwctl("bucket", "show", "b").out
+    assert "the number of blocks that meet this is unknown: nobody knows" in dwctl("bucket", "show", "b").out
     document = dwctl("bucket", "show", "b", "--json").document["holding"]
     assert (document["blocks"], document["holding"], document["less"], document["stored"]) == (None,) * 4
 
@@ -163,5 +166,5 @@ def test_profile_tier_shows_the_tier_and_sets_it_without_a_question(dwctl: Dwctl
     node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="smb")
     assert (dwctl("profile", "tier").out, node.changed) == ("tier smb\n", [])
     node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="enterprise", changed=True)
-    assert dwctl("profile", "tier", "enterprise").out == "tier enterprise from now on\n"
+    assert dwctl("profile", "tier", "enterprise").out == "tier enterprise is now in effect\n"
     assert (node.changed, node.asked[-1][1].tier) == (["SetTier"], "enterprise")

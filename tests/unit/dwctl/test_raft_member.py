@@ -55,7 +55,7 @@ def test_change_is_judged_first_then_made_and_waited_for(dwctl: Dwctl, node: Nod
     there = group(1, member(1), member(2), membership="pinned")
     Steps(node, early, early, under_way, there)
     ran = dwctl("raft", "member", "remove", "1", "n3", "--force")
-    assert (ran.code, ran.out) == (0, "group 1: members are as pinned\n")
+    assert (ran.code, ran.out) == (0, "group 1: membership is pinned\n")
     assert "group 1 would be pinned: n1 (voter), n2 (voter)" in ran.err
     assert "n3 is to leave" in ran.err
     first, second = requests(node)
@@ -97,7 +97,7 @@ def test_wait_is_bounded_and_says_what_is_missing(dwctl: Dwctl, node: Node, monk
 def test_members_are_left_to_the_cluster_again(dwctl: Dwctl, node: Node) -> None:
     node.answers["ChangeMembers"] = wanted(1, 2, 3, membership="auto")
     Steps(node, group(1, membership="pinned"), group(1, membership="auto"))
-    assert dwctl("raft", "member", "auto", "1", "--yes").out == "group 1: members are up to the cluster\n"
+    assert dwctl("raft", "member", "auto", "1", "--yes").out == "group 1: membership is automatic\n"
     assert requests(node)[-1].verb == VERB.AUTO
     assert dwctl("raft", "member", "auto", "1", "--yes", "--no-wait", "--json").document["membership"] == "auto"
 
@@ -110,7 +110,7 @@ def test_members_are_listed_with_what_is_under_way(dwctl: Dwctl, node: Node) -> 
         ["n2", "voter", "replicate"],
         ["n3", "voter", "replicate"],
     ]
-    assert ran.err == "under way: n4 is to leave\n"
+    assert ran.err == "in progress: n4 is to leave\n"
 
 
 def test_transfer_tells_who_leads_now(dwctl: Dwctl, node: Node) -> None:

@@ -69,7 +69,7 @@ def test_snapshot_on_its_way_has_a_bar() -> None:
     behind.own.snapshot.CopyFrom(moving)
     (bar,) = (line for line in drawn(status(group(1, member(1, state="leader"), behind))) if "snapshot n1" in line)
     assert "n1 → n3" in bar
-    assert "75 % of 40 MiB, 10 MiB were there" in bar
+    assert "75 % of 40 MiB, 10 MiB reused" in bar
     assert bar.count("█") == 15
 
 
@@ -107,7 +107,7 @@ def test_node_that_is_down_is_told_once_when_it_has_replicas_of_many_groups() ->
 def test_joint_hibernating_and_pinned_groups_are_counted_and_marked() -> None:
     found = status(group(1, member(1, outgoing=True), joint=True, membership="pinned"), group(2, hibernating=True))
     assert raft_page.title(found) == (
-        "2 groups, 2 with a leader, 1 between two configurations, 1 asleep, 1 pinned by an operator"
+        "2 groups, 2 with a leader, 1 in joint consensus, 1 asleep, 1 pinned by an operator"
     )
     text = "\n".join(drawn(found))
     assert "voter, outgoing" in text
@@ -175,5 +175,5 @@ def test_recovery_warns_of_lost_audit_records_before_and_after(dwctl: Dwctl, nod
         groups=[pb.LostGroup(kind="audit", chosen="1", losses_possible=True)]
     )
     node.answers["ApplyRecovery"] = [pb.RecoveryProgress(finished=True, warnings=["records are lost"])]
-    assert "lost audit records are given again" in dwctl("cluster", "recover", "plan").out
+    assert "lost audit records are reused" in dwctl("cluster", "recover", "plan").out
     assert "warning: records are lost" in dwctl("cluster", "recover", "apply", "--hash", "a1", "--yes").err

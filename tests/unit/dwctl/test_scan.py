@@ -125,7 +125,7 @@ def test_scan_of_nodes_is_unknown_while_one_is_silent(dwctl: Dwctl, node: Node) 
     told = pb.SoftwareComponent(name="kit", version="2", places=["n1"])
     node.answers["GetInventory"] = pb.Inventory(components=[told], gaps=["n2 did not tell"])
     ran = dwctl("security", "scan", "--nodes", *OFFLINE)
-    assert (ran.code, "doubt: n2 did not tell" in ran.err) == (5, True)
+    assert (ran.code, "incomplete scan: n2 did not tell" in ran.err) == (5, True)
 
 
 @pytest.mark.parametrize(("verdict", "code"), [("tolerated", 0), ("vulnerable", 1), ("unknown", 5), ("newer", 5)])

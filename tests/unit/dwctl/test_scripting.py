@@ -106,4 +106,4 @@ def test_it_is_said_which_side_is_older() -> None:
     assert f"dwctl {VERSION} is older than the node (dwd 99.0.0)" in mismatch("99.0.0")
     assert f"dwctl {VERSION} is newer than the node (dwd 0.0.9)" in mismatch("0.0.9")
     assert unknown_call("99.0.0", "").hint == "install dwctl 99.0.0"
-    assert f"an earlier dwd (0.0.9; dwctl is {VERSION})" in unknown_call("0.0.9", "").message
+    assert f"an older dwd (0.0.9; dwctl is {VERSION})" in unknown_call("0.0.9", "").message

@@ -15,7 +15,7 @@ def test_status_says_why_nothing_is_watched_or_counted(dwctl: Dwctl, node: Node)
     node.answers["GetSecurityStatus"] = pb.SecurityStatus(why_not="it is off")
     assert "Attack detection is off: it is off." in dwctl("security", "status").out
     node.answers["GetSecurityStatus"] = pb.SecurityStatus(watching=True, why_not="no leader")
-    assert "the counts are not known: no leader." in dwctl("security", "status").out
+    assert "its counters are unavailable: no leader." in dwctl("security", "status").out
 
 
 def test_events_are_asked_for_by_age_and_say_when_there_are_more(dwctl: Dwctl, node: Node) -> None:
@@ -28,8 +28,8 @@ def test_events_are_asked_for_by_age_and_say_when_there_are_more(dwctl: Dwctl, n
 
 def test_lockouts_tell_the_time_left_by_the_clock_of_the_node(dwctl: Dwctl, node: Node) -> None:
     node.answers["ListLockouts"] = node.answers["Unlock"] = pb.LockoutsReply(lockouts=[BLOCK], now_unix_ms=1_000)
-    assert "any that fails\t-\t203.0.113.7\tlock\tspraying\t30 min" in dwctl("security", "lockouts").out
-    assert "ended 1 lockout of 203.0.113.7" in dwctl("security", "unlock", "203.0.113.7").out
+    assert "any failing key\t-\t203.0.113.7\tlock\tspraying\t30 min" in dwctl("security", "lockouts").out
+    assert "cleared 1 lockout for 203.0.113.7" in dwctl("security", "unlock", "203.0.113.7").out
 
 
 def test_allow_list_is_kept_and_no_time_is_never_taken_for_for_ever(dwctl: Dwctl, node: Node) -> None:
@@ -41,4 +41,4 @@ def test_allow_list_is_kept_and_no_time_is_never_taken_for_for_ever(dwctl: Dwctl
     assert "user/ann is exempt from rate" in dwctl(*adding, "1h").out
     assert node.asked[0][1].seconds == 3_600
     assert "user/ann\trate\tnever" in dwctl("security", "allow", "list").out
-    assert "watched again" in dwctl("security", "allow", "remove", "user/ann").out
+    assert "removed user/ann from the allow-list" in dwctl("security", "allow", "remove", "user/ann").out

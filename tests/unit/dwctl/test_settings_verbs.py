@@ -82,7 +82,7 @@ def test_only_the_plan_that_was_shown_is_carried_out(dwctl: Dwctl, node: Node, w
 def test_nodes_are_named_when_they_did_not_confirm(dwctl: Dwctl, node: Node) -> None:
     node.answers["ChangeSettings"].pending.append(LAGGING)
     told = dwctl("settings", "set", "a", "1").out
-    assert "confirmed by 2 of 3 nodes\n  n3 is lagging: it uses 7, not 1; it has version 4\n" in told
+    assert "confirmed by 2 of 3 nodes\n  n3 is lagging: it uses 7 instead of 1; it has version 4\n" in told
 
 
 def test_explanation_tells_origin_age_and_effect(dwctl: Dwctl, node: Node) -> None:
@@ -102,13 +102,13 @@ def test_explanation_tells_origin_age_and_effect(dwctl: Dwctl, node: Node) -> No
     assert dwctl("settings", "explain", "scrub.period").out.splitlines() == [
         "scrub.period is 1",
         "  All is read that often.",
-        "from       the tier high-stakes",
-        "overrides  7 of the default",
+        "from       the high-stakes tier",
+        "overrides  7 from the default",
         "except     2 for node n2",
         "since      1970-01-01 00:00:01Z, version 5, by operator/ann",
-        "takes      1 to 365 days; also for one node",
+        "accepts    1 to 365 days; can also be set per node",
         "in effect  not everywhere: confirmed by 1 of 2 nodes",
-        "  n3 is lagging: it uses 7, not 1; it has version 4",
+        "  n3 is lagging: it uses 7 instead of 1; it has version 4",
     ]
 
 
@@ -117,5 +117,5 @@ def test_history_has_a_row_for_each_value(dwctl: Dwctl, node: Node) -> None:
     version = pb.SettingVersion(version=5, changed_unix_ms=1_000, by="operator/ann", changes=[change])
     node.answers["ListSettingVersions"] = pb.ListSettingVersionsReply(versions=[version])
     assert dwctl("settings", "history").out.splitlines()[1:] == [
-        "5\t1970-01-01 00:00:01Z\toperator/ann\t-\theal.pace of node n2: unset -> 1MiB"
+        "5\t1970-01-01 00:00:01Z\toperator/ann\t-\theal.pace for node n2: unset -> 1MiB"
     ]

@@ -18,7 +18,7 @@ def test_add_reads_a_token_or_a_whole_certificate_from_a_file(dwctl: Dwctl, node
     node.answers["AddSink"] = pb.Sink(name="soc", next_sequence=7, security_only=True)
     for kind in ("splunk", "cef"):
         ran = dwctl(*SIEM, "add", "soc", kind, "tls://h", "--secret-file", str(file), "--security-only")
-        assert "security records from number 7 on\nnext: dwctl security siem test soc" in ran.out
+        assert "security records, starting at record 7\nnext: dwctl security siem test soc" in ran.out
         assert "fill gaps" in " ".join((ran.out + ran.err).split())
     assert [request.secret for _, request in node.asked] == ["FIRST", "FIRST\nSECOND"]
 
@@ -26,7 +26,7 @@ def test_add_reads_a_token_or_a_whole_certificate_from_a_file(dwctl: Dwctl, node
 def test_add_tells_no_message_size_from_no_limit(dwctl: Dwctl, node: Node) -> None:
     node.answers["AddSink"] = pb.Sink(name="soc", message_bytes_max=8_000)
     ran = dwctl(*SIEM, "add", "soc", "cef", "tls://h")
-    assert "cut to 8,000 bytes" in ran.out + ran.err
+    assert "truncated to 8,000 bytes" in ran.out + ran.err
     dwctl(*SIEM, "add", "soc", "cef", "tls://h", "--max-message-bytes", "0")
     assert [request.HasField("message_bytes_max") for _, request in node.asked] == [False, True]
 

@@ -198,9 +198,9 @@ def test_prompt_works_when_python_lacks_readline(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.parametrize(
     ("words", "method", "told"),
     [
-        (["running"], "ListQueries", "no answer from"),
+        (["running"], "ListQueries", "no response from"),
         (["history", "--suspicious"], "ListQueries", "shape [code, techniques]"),
-        (["cancel", "3f0c"], "CancelQuery", "cancelled the query 3f0c9a1be47d5268 of ann"),
+        (["cancel", "3f0c"], "CancelQuery", "cancelled query 3f0c9a1be47d5268 of ann"),
         (["usage"], "GetSqlUsage", "5 GiB\t0 B"),
     ],
 )

@@ -61,7 +61,7 @@ def test_the_certificate_that_ends_first_is_named() -> None:
         node.certificate.ends_unix_ms = 1_000 + (80 - number) * 86_400_000
     reply.authorities.add(name="aa", state="signing", ends_unix_ms=1_000 + 7_000 * 86_400_000)
     assert "certificates: 78 days left on n3" in page(reply, 120)
-    assert "authority: 7000 days" in page(reply, 120)
+    assert "CA: 7000 days" in page(reply, 120)
     assert "certificates" not in page(found(3), 120)
 
 
@@ -126,7 +126,7 @@ def test_live_page_fits_the_screen_when_many_groups_are_in_trouble(height: int) 
     reply = many(400)
     for group in reply.groups:
         group.leader = ""
-    assert "388 more in trouble" in " ".join(page(reply, 120).split())
+    assert "388 more with problems" in " ".join(page(reply, 120).split())
     text = page(reply, 120, height)
     assert len(text.splitlines()) <= height
     assert "400 without a leader" in text
@@ -170,7 +170,7 @@ def test_what_is_not_known_is_called_unknown_with_the_age_of_what_was_known(widt
     reply = found(3)
     reply.unknown_shards.append(1)
     text = page(reply, width)
-    assert "objects: unknown, and nobody who answers ever knew" in text
+    assert "objects: unknown, and no reachable node has an earlier value" in text
     assert "0 objects" not in text
     assert "0 not fully redundant" not in text
     reply.last_known.usage.objects, reply.last_known.usage.bytes = 12, 3 << 20

@@ -99,7 +99,7 @@ def test_a_live_page_is_drawn_anew_when_the_terminal_is_resized() -> None:
 
 @pytest.mark.parametrize(
     ("words", "prompt"),
-    [("bucket delete photos", "to go on:"), ("context login h:1 --authority a --out o", "Secret:")],
+    [("bucket delete photos", "to continue:"), ("context login h:1 --authority a --out o", "Secret:")],
 )
 def test_ctrl_c_at_a_prompt_ends_without_a_traceback(terminal: tuple[int, TextIO], words: str, prompt: str) -> None:
     outer, stream = terminal
@@ -127,7 +127,7 @@ def test_ctrl_c_at_a_question_says_that_nothing_was_done(
 
     monkeypatch.setattr("sys.stdin.readline", interrupt)
     ran = dwctl("user", "delete", "ann")
-    assert (ran.code, node.asked, ran.err.splitlines()[-1]) == (130, [], "nothing was done")
+    assert (ran.code, node.asked, ran.err.splitlines()[-1]) == (130, [], "nothing was changed")
 
 
 def test_a_closed_pipe_ends_dwctl_in_silence(home: Path) -> None:

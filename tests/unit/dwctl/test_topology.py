@@ -35,7 +35,10 @@ def test_the_tree_has_lines_on_a_terminal_and_paths_in_a_pipe(dwctl: Dwctl, node
     assert rows[1] == ["eu", "up", "25%", "4 B", "unreadable", "lost: 2 groups", "-"]
     assert rows[3] == ["eu/z1/n1", "up", "-", "-", "safe, 1 spare", "safe, 0 spare", "maintenance"]
     assert rows[6][0] == "eu/-/n2"
-    assert all(words in ran.err for words in ("rs-4-2 may be unreadable", "2 groups without", "1 shard did not tell"))
+    assert all(
+        words in ran.err
+        for words in ("rs-4-2 may already be unreadable", "without quorum: 2 groups", "1 shard did not tell")
+    )
 
 
 def test_goals_are_listed_with_reason_and_remedy(dwctl: Dwctl, node: Node) -> None:

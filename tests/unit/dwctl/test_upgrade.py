@@ -153,7 +153,7 @@ def test_the_first_node_is_to_be_switched_by_hand_when_none_knows_upgrades(dwctl
     assert "dwd slot activate" in dwctl("upgrade", "status").out
     assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 1
     old.answers["ClusterStatus"] = running("1.0.0", "")
-    assert "n2 may know them" in dwctl("upgrade", "history").err
+    assert "n2 may support them" in dwctl("upgrade", "history").err
 
 
 def test_a_rollback_to_the_first_release_is_told_from_its_jobs(dwctl: Dwctl, old: Node) -> None:

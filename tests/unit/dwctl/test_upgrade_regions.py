@@ -31,8 +31,8 @@ def test_every_option_of_start_reaches_the_job(dwctl: Dwctl, node: Node) -> None
 def test_status_says_what_is_awaited_when_a_region_is_held(dwctl: Dwctl, node: Node) -> None:
     node.answers = {"ShowRegionUpgrade": HELD}
     ran = dwctl("upgrade", "regions", "status")
-    assert "us\treturning\t25 %\t5 % by ann\t50 % needs an approval" in ran.out
-    assert "waits for: an approval" in ran.out + ran.err
+    assert "us\treturning\t25 %\t5 % by ann\t50 % needs approval" in ran.out
+    assert "waiting for: an approval" in ran.out + ran.err
 
 
 def test_approval_names_its_region_and_weight(dwctl: Dwctl, node: Node) -> None:

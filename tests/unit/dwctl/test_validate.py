@@ -33,10 +33,10 @@ def test_value_is_sent_as_typed_and_its_refusal_exits_1(dwctl: Dwctl, node: Node
     assert node.asked[-1][1].value == b"\xff"
     assert (told.code, told.out) == (
         1,
-        "rejected by rule length: bucket.name takes 3 to 63 characters\n  Not valid.\n",
+        "rejected by rule length: bucket.name accepts 3 to 63 characters\n  Not valid.\n",
     )
     node.answers["TestField"] = pb.Verdict(accepted=True)
-    assert dwctl("validate", "test", "bucket.name", "good").out == "bucket.name takes it\n"
+    assert dwctl("validate", "test", "bucket.name", "good").out == "the value is valid for bucket.name\n"
 
 
 RULES = pb.BucketRules(max_size=20 * 1024**2, types=["image/*"], plain_keys=True)

@@ -56,4 +56,4 @@ def test_it_waits_on_when_no_node_answers_at_first(dwctl: Dwctl, node: Node, mon
     )
     node.answers["HealStatus"] = Unavailable("rpc.unreachable", "nobody answers")
     assert dwctl("wait", "heal=done", "--timeout", "0s").code == 5
-    assert dwctl("wait", "heal=done", "--json").document["conditions"] == {"heal=done": "0 blocks are left"}
+    assert dwctl("wait", "heal=done", "--json").document["conditions"] == {"heal=done": "0 blocks remaining"}

@@ -68,5 +68,5 @@ def test_last_page_stays_below_a_remark_when_nobody_answers() -> None:
     live_view.show(console, iter(["a page", GONE]), lambda found, height: f"{found} of {height}")
     shown = sink.getvalue()
     assert "a page of 9" in shown
-    assert "status is stale, trying other nodes: the node went away" in shown
+    assert "out of date, trying other nodes: the node went away" in shown
     assert "a page of 8" in shown

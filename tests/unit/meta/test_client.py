@@ -57,9 +57,9 @@ async def test_listing_is_refused_when_the_copy_of_control_knows_of_no_shard(tmp
     await node.host.start()
     await node.host.bootstrap(CONTROL_GROUP, configuration(1))
     await until(lambda: node.client.leads(CONTROL_GROUP))
-    with pytest.raises(Unavailable, match="which shards"):
+    with pytest.raises(Unavailable, match="not loaded the shard map"):
         await node.client.list_objects(ListObjects(bucket="b"), deadline=soon())
-    with pytest.raises(Unavailable, match="which shards"):
+    with pytest.raises(Unavailable, match="not loaded the shard map"):
         await node.client.list_uploads(ListUploads(bucket="b"), deadline=soon())
     await node.stop()
 
@@ -111,7 +111,7 @@ async def test_node_without_a_replica_proposes_what_came_with_later_versions(tmp
         await raise_version(CONTROL_GROUP)
         await until(lambda: outsider.version(CONTROL_GROUP) == NEWEST and outsider.shards())
         for sent in (outsider.keyed(SEEN, deadline=soon()), outsider.keyed(put("k"), deadline=soon(), once=once)):
-            with pytest.raises(Conflict, match="needs version") as early:  # the shard itself is not as far yet
+            with pytest.raises(Conflict, match="requires group version") as early:  # the shard itself is not as far yet
                 await sent
             assert early.value.code == "meta.version_needed"
         await raise_version(SHARD)
@@ -184,5 +184,5 @@ async def test_query_of_a_shard_is_refused_when_it_names_neither_key_nor_group(t
         """The module in which a query is declared does not matter."""
 
     async with running(tmp_path, 1) as nodes:
-        with pytest.raises(InvariantViolation, match="ask a group"):
+        with pytest.raises(InvariantViolation, match="send it to a specific group"):
             await nodes[NodeId(1)].client.read(Elsewhere(), deadline=soon())

@@ -89,6 +89,6 @@ def test_every_command_that_not_every_binary_knows_has_a_version() -> None:
 
 
 def test_command_is_refused_until_its_version_is_active() -> None:
-    with pytest.raises(Conflict, match="RevokeOperator needs version"):
+    with pytest.raises(Conflict, match="RevokeOperator requires group version"):
         require_version(RevokeOperator(name="ann"), SINCE[RevokeOperator] - 1)
     require_version(RevokeOperator(name="ann"), SINCE[RevokeOperator])

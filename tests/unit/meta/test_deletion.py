@@ -155,7 +155,7 @@ async def test_deletion_is_refused_when_no_shard_is_known_yet(steps: Steps) -> N
     """A node that has just started may have an old copy of control: nothing found nowhere is no proof."""
     steps.groups[GroupId(2)].send(put(steps.epoch()))
     steps.known = ()
-    with pytest.raises(Unavailable, match="which shards"):
+    with pytest.raises(Unavailable, match="not loaded the shard map"):
         await delete_bucket(steps, "b", deadline=0.0)
     assert steps.row() is not None
 

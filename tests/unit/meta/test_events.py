@@ -111,14 +111,14 @@ def test_nodes_devices_and_layouts_are_told_once_when_each_command_comes_twice(c
     assert story(control) == [
         f"3 device.added <2> Device 12345678 of n2 was added {disk}",
         "4 layout.applied <3> Layout 1 was applied []",
-        "5 node.down <> n2 stopped answering [node/n2]",
-        "6 node.up <5> n2 answers again [node/n2]",
+        "5 node.down <> n2 stopped responding [node/n2]",
+        "6 node.up <5> n2 is responding again [node/n2]",
         "7 node.moved <> n2 moved from zone z2 to b [node/n2]",
         "8 layout.applied <7> Layout 2 was applied []",
         f"9 device.failed <> Device 12345678 of n2 failed: smoke {disk}",
-        f"10 device.recovered <9> Device 12345678 of n2 serves again {disk}",
+        f"10 device.recovered <9> Device 12345678 of n2 is active again {disk}",
         "11 layout.applied <> Layout 3 was applied []",
-        "12 layout.retired <11> No data lies by layouts before 3 any more []",
+        "12 layout.retired <11> Layouts before 3 are no longer in use []",
         "13 node.draining <> n2 is being drained [node/n2]",
         f"14 device.retired <> Device 12345678 of n2 was retired {disk}",
         "15 node.removed <> n2 was removed [node/n2]",
@@ -168,8 +168,8 @@ def test_job_is_the_cause_of_what_it_does_when_its_runner_dies_and_another_does_
         "4 job.started <3> Job J started: node.drain node=0000000000000002 [job/J node/n2]",
         "5 node.draining <4> n2 is being drained [node/n2 job/J]",
         "6 test.step <4> took 1 s [job/J]",
-        "7 node.down <> n2 stopped answering [node/n2]",
-        "8 job.taken_over <7> Job J (node.drain) went on at n1, because n2 fell silent [job/J node/n2 node/n1]",
+        "7 node.down <> n2 stopped responding [node/n2]",
+        "8 job.taken_over <7> Job J (node.drain) resumed on n1 because n2 timed out [job/J node/n2 node/n1]",
         "9 job.failed <4> Job J (node.drain) failed: no room [job/J node/n2]",
     ]
     assert history(control, kinds=("job.started",))[0].by == "ann"
@@ -191,12 +191,12 @@ def test_failover_is_told_by_its_notice_and_explains_that_its_node_goes_down(con
         control.send(command)
         control.send(command)
     assert story(control) == [
-        "3 failover.relieved <> n1 hands over all that it leads [node/n1]",
-        "4 failover.began <> n2 gives up its leaderships and clients [node/n2]",
-        "5 node.down <4> n2 stopped answering [node/n2]",
-        "6 node.up <5> n2 answers again [node/n2]",
+        "3 failover.relieved <> n1 is transferring all its leaderships [node/n1]",
+        "4 failover.began <> n2 is failing over its leaderships and clients [node/n2]",
+        "5 node.down <4> n2 stopped responding [node/n2]",
+        "6 node.up <5> n2 is responding again [node/n2]",
         "7 failover.ended <> n2 leads and serves clients again [node/n2]",
-        "8 node.down <> n2 stopped answering [node/n2]",
+        "8 node.down <> n2 stopped responding [node/n2]",
     ]
 
 
@@ -231,7 +231,7 @@ def test_history_begins_with_what_the_rows_tell_when_the_version_is_raised(tmp_p
     raise_version(group)
     texts = [one.text for one in history(group)]
     group.close()
-    assert texts == ["n2 joined the cluster", "n1 joined the cluster", "n2 stopped answering"]
+    assert texts == ["n2 joined the cluster", "n1 joined the cluster", "n2 stopped responding"]
 
 
 def test_event_is_kept_once_when_its_key_comes_again(control: Group) -> None:

@@ -166,7 +166,7 @@ async def test_errors_cross_as_themselves() -> None:
         assert refused.value.leader_node == 7
         with pytest.raises(OutcomeUnknown, match="ValueError"):
             await peers.propose(SERVER, GROUP, said("bug"), deadline=soon())
-        with pytest.raises(Unavailable, match="where that node is"):
+        with pytest.raises(Unavailable, match="address of the node is unknown"):
             await peers.propose(NodeId(77), GROUP, said("x"), deadline=soon())
 
 

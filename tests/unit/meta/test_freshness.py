@@ -158,7 +158,7 @@ async def test_leader_without_a_quorum_believes_itself_no_longer(tmp_path: Path)
             if node is not watched.leader:
                 await node.host.stop(hand_over=False)
         watched.clock.pass_seconds(LATER)
-        with pytest.raises(Unavailable, match=r"has confirmed it|no leader"):
+        with pytest.raises(Unavailable, match=r"has confirmed it|no reachable leader"):
             await watched.freshness.ensure()
 
 
@@ -226,7 +226,7 @@ async def test_caller_outwaits_a_slow_leader_but_no_missing_one(leader: int, hin
 
     status = SimpleNamespace(leader_node=leader, hindered=hindered, quarantined=None, failed=None)
     host: Any = SimpleNamespace(read_index=read_index, serves=lambda _: True, status=lambda _: status)
-    with nullcontext() if is_served else pytest.raises(Unavailable, match="too old"):
+    with nullcontext() if is_served else pytest.raises(Unavailable, match="is stale"):
         await Freshness(host, clock).ensure()
 
 
@@ -240,7 +240,7 @@ async def test_callers_wait_again_when_the_leader_is_back_after_a_refusal() -> N
         return LogIndex(1)
 
     copy = Freshness(SimpleNamespace(read_index=read_index, serves=lambda _: True, status=lambda _: status), clock)
-    with pytest.raises(Unavailable, match="too old"):
+    with pytest.raises(Unavailable, match="is stale"):
         await copy.ensure()
     status.leader_node = 1
     await copy.ensure()
@@ -263,7 +263,7 @@ async def test_refresh_waits_for_a_lagging_copy_that_a_read_passes_by(tmp_path: 
         await watched.leader.client.control(CreateUser(name="new"), deadline=soon())
         assert (await client.read(GetUser(name="new"), deadline=soon())).user
         assert client.view.user("new") is None
-        with pytest.raises(Unavailable, match="too old"):
+        with pytest.raises(Unavailable, match="is stale"):
             await client.refresh_view(deadline=CLOCK.monotonic() + 0.1)
         make_room()
         await client.refresh_view(deadline=soon())

@@ -135,8 +135,8 @@ def test_pinned_members_are_wanted_as_far_as_their_nodes_are_there() -> None:
 def test_what_is_outstanding_is_told_member_by_member() -> None:
     found = wanted(topology(pins.encode_pin(pin(v="12", l="3")), 4), GROUP, configuration({"v": "1"}))
     assert outstanding(found, configuration({"v": "13", "l": "2", "w": "4"})) == (
-        (2, "will be added as a voter, is a learner"),
-        (3, "will be added as a learner, is a voter"),
-        (4, "is to leave"),
+        (2, "will change from learner to voter"),
+        (3, "will change from voter to learner"),
+        (4, "will be removed"),
     )
     assert outstanding(found, configuration({"v": "12", "l": "3"})) == ()

@@ -310,7 +310,7 @@ def test_feed_names_latest_state_of_each_key_in_log_order(shard: Group) -> None:
     assert [(c.key, c.deleted) for c in page.changes] == [("a", False), ("b", True)]
     assert shard.ask(ChangesPage(after=page.next_after)).changes == ()
     assert shard.send(TrimTombstones(before=FAR, limit=10)).count == 1
-    with pytest.raises(Conflict, match="start over"):
+    with pytest.raises(Conflict, match="start from the beginning"):
         shard.ask(ChangesPage(after=LogIndex(1)))
 
 

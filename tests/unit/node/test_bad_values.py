@@ -56,4 +56,4 @@ def test_no_value_of_any_setting_ends_in_a_traceback() -> None:
 def test_init_says_how_it_reads_a_time_without_a_zone(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(InvalidArgument, match="needs a repository"):
         init(at="2020-03-01 22:00")
-    assert "is read as 2020-03-01T22:00:00.000Z" in capsys.readouterr().err
+    assert "is interpreted as 2020-03-01T22:00:00.000Z" in capsys.readouterr().err

@@ -99,7 +99,7 @@ async def test_device_is_out_of_service_when_its_disk_is_not_mounted(machine: Ma
     machine.mounted.clear()
     (slot,) = await machine.start(path)
     assert (slot.id, slot.device, slot.given_up) == (device, None, ())
-    assert f"file system of {path}" in slot.reason
+    assert f"file system mounted at {path}" in slot.reason
     assert list(path.iterdir()) == []
 
 
@@ -148,7 +148,7 @@ async def test_directory_with_files_but_no_marker_is_left_alone(machine: Machine
     (path / MARKER).unlink()
     (slot,) = await machine.start(path)
     assert (slot.id, slot.device) == (device, None)
-    assert "holds files but no" in slot.reason
+    assert "contains files but no" in slot.reason
     assert not (path / MARKER).exists()
 
 

@@ -161,7 +161,7 @@ def test_roles_are_what_they_are_called(role: Role, may: tuple[str, ...], may_no
 def test_refusal_names_the_roles_that_may() -> None:
     membership = Membership(NodeId(1), {})
     membership.admit_operators(operator(Role.AUDITOR))
-    with pytest.raises(PermissionDenied, match="the role auditor may not call PutObject") as refused:
+    with pytest.raises(PermissionDenied, match="the role auditor is not allowed to call PutObject") as refused:
         membership.check(peer(PeerKind.OPERATOR), PREFIX + "Admin/PutObject")
     assert "admin or operator" in refused.value.hint
 

@@ -138,10 +138,14 @@ def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golde
     ("target", "value", "said"),
     [
         ("dwd.runtime.journal.segments.FORMAT_VERSION", 0, "the log: segment 1 has format 1"),
-        ("dwd.meta.store.database.SCHEMA_VERSION", 0, "group 0: the database has schema 1"),
-        ("dwd.meta.codec._commands.parse", unknown_command, "group 1: this daemon does not support this type of command"),
+        ("dwd.meta.store.database.SCHEMA_VERSION", 0, "group 0: the database has schema version 1"),
+        (
+            "dwd.meta.codec._commands.parse",
+            unknown_command,
+            "group 1: this daemon does not support this type of command",
+        ),
         ("dwd.blocks.devices.marker.FORMAT", 0, "d0 has format 1"),
-        ("dwd.blocks.devices.volumes.fragment.FORMAT", 0, "fragment of version 1"),
+        ("dwd.blocks.devices.volumes.fragment.FORMAT", 0, "unsupported fragment version 1"),
     ],
 )
 def test_trial_names_the_fault_when_this_binary_lacks_a_format(
@@ -164,7 +168,7 @@ def test_trial_says_what_it_left_out_when_the_data_is_too_large(
 ) -> None:
     monkeypatch.setattr("dwd.features.upgrade.offline.images.COPY_BYTES_MAX", 0)
     monkeypatch.setattr("dwd.runtime.portable._FICLONE", 0)
-    assert sum("was not tried in full" in note for note in golden.dwd("trial")["notes"]) == 5
+    assert sum("was not fully tested" in note for note in golden.dwd("trial")["notes"]) == 5
     monkeypatch.setattr("dwd.meta.store.database.SCHEMA_VERSION", 0)
     assert len(golden.dwd("trial", code=2)["faults"]) == 3
 
@@ -174,7 +178,7 @@ def test_trial_finds_a_migration_that_would_fail_after_finalising(
 ) -> None:
     with_ends(monkeypatch, forward=replace(ENDS.forward, batches=None))
     (fault,) = golden.dwd("trial", code=2)["faults"]
-    assert "fail its verification" in fault["message"]
+    assert re.search(r"verification of .* failed", fault["message"])
 
 
 def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -189,7 +193,7 @@ def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatc
     daemon = golden.claim()
     done = golden.dwd("migrate")
     daemon.release()
-    assert ([row["number"] for row in done["applied"]], "the daemon runs" in done["notes"][0]) == ([1001], True)
+    assert ([row["number"] for row in done["applied"]], "the daemon is running" in done["notes"][0]) == ([1001], True)
     assert [row["number"] for row in golden.dwd("migrate")["applied"]] == [1001, ENDS.number]
     assert golden.config.read_text() == text.replace("[sql]", "[postgres]")
     assert (golden.config.stat().st_mode & 0o777, run(golden.index, "PRAGMA user_version")) == (0o640, [(3,)])
@@ -210,7 +214,7 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
     later = json.loads(golden.paths.owner.read_text()) | {"format": "2 (later)", "version": NOW + 1, "series": "9.0"}
     golden.paths.owner.write_text(json.dumps(later))
     for attempt in (golden.claim, lambda: golden.dwd("migrate")):
-        with pytest.raises(VersionRefused, match=r"is finalised at dwd 9\.0 .*release\.finalized"):
+        with pytest.raises(VersionRefused, match=r"is finalized at dwd 9\.0 .*release\.finalized"):
             attempt()
     for command in ("trial", "check-config", "examine"):
         (fault,) = golden.dwd(command, code=2)["faults"]
@@ -225,4 +229,4 @@ def test_data_opens_when_it_is_two_series_behind(golden: Golden) -> None:
 
 def test_gate_says_how_it_opens_when_a_feature_is_used_too_early() -> None:
     assert too_early("that", NOW).hint.endswith(f"dwd {THIS_SERIES.name}, then run `dwctl upgrade finalize`")
-    assert "by itself" in too_early("that", FIRST.version).hint
+    assert "automatically" in too_early("that", FIRST.version).hint

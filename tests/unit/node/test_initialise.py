@@ -77,7 +77,7 @@ def test_init_writes_no_secret_that_others_can_read(settings: Settings, tmp_path
 
 def test_init_is_refused_where_a_node_is(settings: Settings) -> None:
     init(settings)
-    with pytest.raises(AlreadyExists, match="already holds"):
+    with pytest.raises(AlreadyExists, match="already contains"):
         init(settings)
 
 
@@ -177,7 +177,7 @@ async def test_join_is_refused_when_this_is_a_node_of_another_cluster(cluster: C
     (tmp_path / "elsewhere").mkdir()
     settings, _ = other_node(tmp_path / "elsewhere")
     init(settings)
-    with pytest.raises(AlreadyExists, match="of a node of cluster"):
+    with pytest.raises(AlreadyExists, match="a node identity of cluster"):
         await join(settings, cluster.token())
 
 
@@ -198,7 +198,7 @@ async def test_join_that_broke_off_is_repeated_as_the_same_node(cluster: Cluster
 async def test_join_is_refused_when_another_cluster_answers(cluster: Cluster, tmp_path: Path) -> None:
     settings, paths = other_node(tmp_path)
     cluster.other = "ef" * 16
-    with pytest.raises(Corrupt, match="another cluster"):
+    with pytest.raises(Corrupt, match="a different cluster"):
         await join(settings, cluster.token())
     assert not identities.exists(paths.identity)
 
@@ -209,7 +209,7 @@ async def test_join_says_what_to_remove_when_its_state_is_damaged(cluster: Clust
     paths.joining.write_text('{"node_id": 1}')
     with pytest.raises(Corrupt) as caught:
         await join(settings, cluster.token())
-    assert "remove it" in caught.value.hint
+    assert "delete the file" in caught.value.hint
 
 
 def test_token_does_not_show_its_key_when_it_is_logged(cluster: Cluster) -> None:

@@ -42,6 +42,6 @@ def test_root_is_refused_when_the_daemon_has_linked_its_identity_elsewhere(
     planted = folder(tmp_path / "home", DAEMON) / "identity"
     planted.symlink_to(folder(tmp_path / "elsewhere", victim))
     (tmp_path / "link").symlink_to(planted)
-    with pytest.raises(PermissionDenied, match=f"user {DAEMON} decides"):
+    with pytest.raises(PermissionDenied, match=f"user {DAEMON} controls"):
         become_owner(tmp_path / named)
     assert not became

@@ -31,7 +31,7 @@ def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, li
     assert (folder / "env").read_text() == variables
     assert f"AWS_ENDPOINT_URL=http://{listen['s3']}" in variables
     assert (folder / "env").stat().st_mode & 0o777 == 0o600
-    with pytest.raises(Conflict, match="another address"):
+    with pytest.raises(Conflict, match="a different address"):
         make(folder, {"s3": "127.0.0.1:9"})
 
 
@@ -40,7 +40,7 @@ def test_first_keys_are_kept_when_the_store_was_moved_away(tmp_path: Path, liste
     make(folder, listen)
     key = (folder / "operator" / "s3.json").read_text()
     (folder / "identity").rename(tmp_path / "identity")
-    with pytest.raises(Conflict, match="identity is gone"):
+    with pytest.raises(Conflict, match=r"identity of the store .* is missing"):
         make(folder, {})
     assert (folder / "operator" / "s3.json").read_text() == key
 
@@ -53,6 +53,6 @@ def test_nothing_is_made_when_a_port_is_taken(tmp_path: Path, listen: dict[str, 
 
 def test_directory_is_refused_when_it_holds_other_files(tmp_path: Path, listen: dict[str, str]) -> None:
     (tmp_path / "env").write_text("mine")
-    with pytest.raises(InvalidArgument, match="other files"):
+    with pytest.raises(InvalidArgument, match="is not empty"):
         make(tmp_path, listen)
     assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]

@@ -100,7 +100,7 @@ async def test_a_put_is_refused_when_the_bucket_was_changed_to_encrypt_meanwhile
             await setting(node, 0, CLUSTER)
             yield memoryview(self.data)[BLOCK_BYTES:]
 
-    with pytest.raises(Unavailable, match="changed meanwhile"):
+    with pytest.raises(Unavailable, match="modified concurrently"):
         await node.service.put(ADMIN, "bkt", "k", Slow(LARGE), headers=ObjectHeaders(), deadline=soon())
     await put(node, "k", LARGE)
     assert (await node.service.head(ADMIN, "bkt", "k", deadline=soon())).encryption == CLUSTER
@@ -193,7 +193,7 @@ async def test_a_copy_is_refused_when_its_source_was_stored_anew_under_another_k
 
     node.meta.keyed = late  # type: ignore[method-assign]
     source = CopySource(bucket="bkt", key="from")
-    with pytest.raises(Conflict, match="changed meanwhile"):
+    with pytest.raises(Conflict, match="modified concurrently"):
         await node.service.copy(ADMIN, source, "bkt", "to", deadline=soon())
 
 

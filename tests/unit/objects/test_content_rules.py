@@ -205,5 +205,5 @@ def test_rules_are_kept_as_a_document_and_taken_out_by_name() -> None:
     assert decode_rules(encode_rules(rules)) == rules
     assert encode_rules(ContentRules()) == b""
     assert without(rules, ("types", "key", "schema")) == ContentRules(bytes_max=5, plain_keys=True)
-    with pytest.raises(InvalidArgument, match="no rule 'size'"):
+    with pytest.raises(InvalidArgument, match="unknown rule 'size'"):
         without(rules, ["size"])

@@ -35,7 +35,7 @@ async def test_settings_of_oversight_are_neither_set_nor_rolled_back_by_an_opera
             wishing("sql.sandbox_required", "off"),
             settings_pb2.SettingsChangeRequest(rollback=settings_pb2.SettingsRollback()),
         ):
-            with pytest.raises(PermissionDenied, match="the role operator may not change"):
+            with pytest.raises(PermissionDenied, match="the role operator is not allowed to change"):
                 await desk.send(change, by="otto")
         assert len(await desk.history()) == 2
 

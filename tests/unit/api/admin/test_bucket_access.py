@@ -54,8 +54,8 @@ async def test_access_is_explained_shown_and_set_for_new_buckets(tmp_path: Path)
         assert await ask("bob", "GetObject", "k", aws_sourceIp="10.1.1.1") == (
             "True the bucket policy allows it office"
         )
-        assert await ask("bob", "GetObject", "k") == "False nothing allows it"
-        assert await ask("", "s3:ListBucket") == "False nothing allows it"
+        assert await ask("bob", "GetObject", "k") == "False no policy or ACL allows it"
+        assert await ask("", "s3:ListBucket") == "False no policy or ACL allows it"
         for wrong in (("eve", "s3:ListBucket"), ("bob", "s3:GetObject"), ("bob", "s3:Get*", "k")):
             with pytest.raises(DwError):
                 await ask(*wrong)

@@ -29,9 +29,9 @@ def test_a_certificate_is_told_as_the_node_knows_it() -> None:
     ("days", "told"),
     [
         (40, []),
-        (20, ["node n1: its certificate ends in 20 days: why"]),
-        (6, ["node n1: its certificate ends in 6 days: why"]),
-        (-1, ["node n1: its certificate has expired: why"]),
+        (20, ["node n1: certificate expires in 20 days: why"]),
+        (6, ["node n1: certificate expires in 6 days: why"]),
+        (-1, ["node n1: certificate has expired: why"]),
     ],
 )
 def test_the_end_of_a_certificate_is_told_in_time(days: float, told: list[str]) -> None:
@@ -49,4 +49,4 @@ def test_the_end_of_the_authority_that_signs_is_told() -> None:
         pb.Authority(name="aa", state="signing", ends_unix_ms=ends, alarm="urgent"),
         pb.Authority(name="bb", state="old", ends_unix_ms=ends, alarm="urgent"),
     ]
-    assert certificate_alarms([], found, NOW_MS) == ["CA aa, which signs all certificates, ends in 6 days"]
+    assert certificate_alarms([], found, NOW_MS) == ["CA aa, which signs all certificates, expires in 6 days"]

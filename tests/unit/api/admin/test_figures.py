@@ -108,7 +108,7 @@ def test_redundancy_alone_is_absent_while_a_new_leader_counts() -> None:
     assert reply.redundancy.blocks == 10
     assert not reply.redundancy.HasField("blocks_degraded")
     assess_health(reply)
-    assert (reply.health, list(reply.reasons)) == ("healthy", ["the blocks of shard 2 are being counted"])
+    assert (reply.health, list(reply.reasons)) == ("healthy", ["counting the blocks of shard 2"])
 
 
 def test_number_of_buckets_is_absent_when_the_copy_of_control_is_old() -> None:
@@ -128,7 +128,7 @@ def test_full_disk_of_a_node_is_a_reason() -> None:
     reply.nodes.add(name="n1", state="up", full="no space left while applying")
     assess_health(reply)
     assert reply.health == "degraded"
-    assert reply.reasons[0].startswith("node n1: its data disk is full (no space left while applying)")
+    assert reply.reasons[0].startswith("node n1: data disk is full (no space left while applying)")
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_full_disk_of_a_node_is_a_reason() -> None:
     [
         ({}, "active", ""),
         ({"full_seconds": 3.0}, "full", "delete objects"),
-        ({"hung": True, "full_seconds": 3.0}, "hung", "does not answer"),
+        ({"hung": True, "full_seconds": 3.0}, "hung", "is not responding"),
         ({"read_only": "its file system became read-only", "full_seconds": 3.0}, "read_only", "became read-only"),
         ({"failed": "smoke", "rebuilding": True}, "rebuilding", "smoke"),
         ({"failed": "smoke"}, "failed", "smoke"),

@@ -138,7 +138,7 @@ async def test_daemon_of_a_later_series_is_refused_when_the_cluster_is_not_final
 
 
 async def test_daemon_is_refused_when_it_is_two_series_behind_the_daemons_that_run(cluster: Cluster) -> None:
-    with pytest.raises(VersionRefused, match=r"dwd 1\.0 cannot run beside .*release\.skipped"):
+    with pytest.raises(VersionRefused, match=r"dwd 1\.0 is not compatible with .*release\.skipped"):
         await ask_to_join(await cluster.token(), Machine(7, "seven", version=SERIES[0].version).newcomer)
 
 

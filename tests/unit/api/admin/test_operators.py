@@ -196,7 +196,7 @@ async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, cont
         request = request_certificate().request
         await operators.add_operator(context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team-*"])
 
-    with pytest.raises(Conflict, match="would not keep to a scope"):
+    with pytest.raises(Conflict, match="does not enforce scopes"):
         await add()
     assert not control.rows
     control.active = scopes.VERSION
@@ -240,10 +240,10 @@ async def test_operator_gets_a_day_when_control_does_not_answer_and_the_key_is_a
     ("life", "left", "told"),
     [
         (90, 22, ""),
-        (90, 20, "ends in 20 days"),
-        (90, 6, "ends in 6 days"),
+        (90, 20, "expires in 20 days"),
+        (90, 6, "expires in 6 days"),
         (30, 10, ""),
-        (30, 6, "ends in 6 days"),
+        (30, 6, "expires in 6 days"),
         (30, -1, "has expired"),
         (30, -40, ""),
     ],
@@ -275,7 +275,7 @@ async def confined(context: Any, wanted: KeyRequest, *buckets: str) -> bytes:
 async def test_adding_an_operator_again_changes_no_scope(context: Any, first: list[str], second: list[str]) -> None:
     wanted = request_certificate()
     key = await confined(context, wanted, *first)
-    with pytest.raises(Conflict, match="other buckets"):
+    with pytest.raises(Conflict, match="a different bucket scope"):
         await confined(context, wanted, *second)
     await confined(context, wanted, *first)
     assert scopes.scope_of(context.meta.view, "ann", key) == tuple(first)

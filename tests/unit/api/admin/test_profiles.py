@@ -104,7 +104,7 @@ async def test_the_clusters_tier_decides_for_buckets_that_name_none() -> None:
     assert profiles.stored_as(cluster, Policy()) == "rs-6-3"  # type: ignore[arg-type]
     assert profiles.stored_as(cluster, Policy(tier=Tier.INDIVIDUAL)) == "rs-4-1"  # type: ignore[arg-type]
     told = await asked.ExplainProfile(pb.ExplainProfileRequest(what="b"), None)
-    assert (told.tier, "tier high-stakes (of the cluster)" in told.reasons[0]) == ("", True)
+    assert (told.tier, "tier high-stakes (cluster default)" in told.reasons[0]) == ("", True)
 
 
 async def test_what_a_bucket_is_stored_as_is_not_known_before_there_is_a_layout() -> None:

@@ -15,7 +15,7 @@ from tests.fakes.manual_clock import ManualClock
 from tests.unit.api.admin.test_recovery_of_moved_nodes import ASKED, MEMBERS, Finder, context, report
 
 
-@pytest.mark.parametrize(("voters", "said"), [(MEMBERS, "given again"), (MEMBERS[:2], ""), ((), "audit restart")])
+@pytest.mark.parametrize(("voters", "said"), [(MEMBERS, "will be reused"), (MEMBERS[:2], ""), ((), "audit restart")])
 async def test_gap_is_noted_when_records_may_be_lost(
     monkeypatch: pytest.MonkeyPatch, voters: tuple[GroupMember, ...], said: str
 ) -> None:

@@ -84,7 +84,7 @@ async def test_walks_tell_of_shards_whose_devices_are_down() -> None:
 @pytest.mark.parametrize(
     ("rows", "said", "why"),
     [
-        (ROWS, UP[:1], "did not answer (n3"),
+        (ROWS, UP[:1], "did not respond (n3"),
         (ROWS, (UP[0], Survival(group=TWO)), "being counted"),
         ({**ROWS, TWO: None}, UP, "does not count"),
         ({**ROWS, TWO: HoldingsAnswer(counted=False, holdings=())}, UP, "does not count"),

@@ -49,10 +49,10 @@ async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: TierNode
     with pytest.raises(Conflict, match="1 blocks"):
         await storage_classes.check_unused(later, "far")
     await tiered.service.delete(ADMIN, "bkt", "k", deadline=soon())
-    with pytest.raises(Conflict, match="1 that are still to be deleted"):
+    with pytest.raises(Conflict, match="1 blocks pending deletion"):
         await storage_classes.check_unused(later, "far")
     await tiered.settle()
-    with pytest.raises(Busy, match="on their way"):
+    with pytest.raises(Busy, match="in transit"):
         await storage_classes.check_unused(now, "far")
     assert await storage_classes.check_unused(later, "far") == (DEPOT.scheme,)
     assert await storage_classes.check_unused(later, "other") == ()
@@ -82,7 +82,7 @@ async def test_depot_is_tried_before_a_class_is_kept_there(tiered: TierNode) -> 
     for text in ("far", "far/Cold", "far/cold/with space", "/cold"):
         with pytest.raises(InvalidArgument):
             await storage_classes.set_remote_tier(found, "DEEP_ARCHIVE", text, by="ann")
-    with pytest.raises(InvalidArgument, match="standard class"):
+    with pytest.raises(InvalidArgument, match="standard storage class"):
         await storage_classes.set_remote_tier(found, "STANDARD", "far/cold", by="ann")
     tiered.far.failure = Unavailable("remote.unreachable", "the server cannot be reached")
     with pytest.raises(Unavailable, match="cannot be reached"):

@@ -40,14 +40,14 @@ def reply(**changes: Any) -> pb.ClusterStatusReply:
         (
             {"clock": -86400.04},
             "degraded",
-            ["node n2: its clock is 86400.0 s behind the other nodes; it cannot lead a group"],
+            ["node n2: clock is 86400.0 s behind the other nodes; it cannot lead any group"],
             True,
         ),
         ({"clock": 0.3}, "healthy", [], True),
         (
             {"sync": 0.25},
             "healthy",
-            ["node n3: its log disk is slow (p99 250 ms); it transfers leadership to other nodes"],
+            ["node n3: log disk is slow (p99 250 ms); it transfers leadership away"],
             True,
         ),
         ({"device": "failed"}, "degraded", ["device d1 is failed: smoke"], True),
@@ -73,9 +73,9 @@ def test_cluster_is_only_degraded_without_its_audit_trail() -> None:
     assert made.health == "degraded"
     assert made.reasons[:2] == [
         "group 1000000 (audit) has no leader: requests that must be audited first are rejected",
-        "node n1 cannot reach the audit log; its spool contains 2 acts",
+        "node n1 cannot reach the audit log; its spool contains 2 audit events",
     ]
-    assert made.reasons[-1] == "node n1 has lost 1 act for the audit trail since it started"
+    assert made.reasons[-1] == "node n1 has lost 1 audit event since it started"
 
 
 def test_cluster_is_unavailable_when_a_group_has_no_leader() -> None:

@@ -92,7 +92,7 @@ async def test_open_stream_does_not_keep_a_session_alive(rig: Rig) -> None:
     await event(stream, "beat")
     rig.clock.advance(1)
     rig.site.live.stir()
-    assert "not used for a while" in await event(stream, "ended")
+    assert "idle for too long" in await event(stream, "ended")
     assert not await ann.is_signed_in()
 
 
@@ -106,7 +106,7 @@ async def test_session_that_is_used_all_day_leaves_nothing_behind_and_ends(rig: 
     assert len(live._feeds) == 3
     rig.clock.advance(1_440)
     live.stir()
-    assert "a day old" in await event(stream, "ended")
+    assert "the limit of one day" in await event(stream, "ended")
     await until(lambda: not live._feeds and not len(rig.site.sessions))
 
 

@@ -121,7 +121,7 @@ async def test_auditor_is_offered_nothing_that_changes_or_reads_contents(rendere
     text = await shown(renderer, PAGES[path], Samples(lambda: Hostile(given=GIVEN)), Role.AUDITOR)
     assert "data-failure" not in text
     assert set(re.findall(r'name="action" value="(\w+)"', text)) <= {"prepare"}
-    assert not re.search(r' download |id="(upload|share)"|action="/ui/jobs/plan"', text)
+    assert not re.search(r' download [^<]*>|id="(upload|share)"|action="/ui/jobs/plan"', text)
 
 
 @pytest.mark.parametrize("path", [path for path, page in PAGES.items() if page.section and not page.load])

@@ -51,7 +51,7 @@ def free_space(*nodes: dict[int, int]) -> metrics_pb2.QueryMetricsReply:
 @pytest.mark.parametrize(
     ("nodes", "said"),
     [
-        ([{h: 500 - h for h in range(49)}] * 2, "48 GiB a day, over the last week Forecast full in 10 days"),
+        ([{h: 500 - h for h in range(49)}] * 2, "48 GiB per day over the last week Forecast full in 10 days"),
         ([dict.fromkeys(range(49), 240), dict.fromkeys(range(30), 240)], "not full within three years"),
         ([{h: 500 - h for h in range(5)}], "needs 24 hours of history"),
     ],
@@ -77,7 +77,8 @@ async def test_first_step_is_that_of_the_worst_alert_that_nobody_has_taken() -> 
     del answers["Alerts/ListAlerts"]
     assert "Do this first dwctl why n4" in await shown(overview.PAGES[0], "attention", answers)
     answers["Admin/ClusterStatus"] = admin_pb2.ClusterStatusReply(health="healthy")
-    assert "All is well" not in await shown(overview.PAGES[0], "attention", answers), "the alerts are not known"
+    text = await shown(overview.PAGES[0], "attention", answers)
+    assert ("No alerts are firing" in text, "Could not load alerts" in text) == (False, True)
 
 
 async def test_map_names_the_worst_loss_among_what_still_stands() -> None:

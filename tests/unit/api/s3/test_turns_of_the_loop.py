@@ -143,4 +143,4 @@ async def test_signature_over_one_header_many_times_is_refused_and_holds_nobody_
         return await running.receive()
 
     answer = await in_short_turns(ask)
-    assert (answer.status, b"named twice" in answer.body) == (400, True)
+    assert (answer.status, b"listed twice" in answer.body) == (400, True)

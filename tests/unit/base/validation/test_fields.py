@@ -38,12 +38,12 @@ def test_refusal_names_field_rule_and_what_is_allowed() -> None:
         "rule": "characters",
         "allowed": "no control characters",
     }
-    assert error.hint == "test.colour takes no control characters"
+    assert error.hint == "test.colour accepts no control characters"
 
 
 def test_first_rule_that_does_not_hold_speaks_when_it_has_words_of_its_own() -> None:
     error = refusal(COLOUR, "r\n" * 200)
-    assert (error.code, error.message) == ("test.length", "test.colour takes 2 to 5 characters")
+    assert (error.code, error.message) == ("test.length", "test.colour accepts 2 to 5 characters")
     assert "given" not in error.fields
 
 

@@ -100,7 +100,7 @@ async def test_purge_waits_for_a_block_without_a_row(
         monkeypatch.setattr("dwd.blocks.devices.purges.SETTLE_SECONDS", 0)
         await small.settle()
         if fate == "stays":
-            with pytest.raises(Conflict, match="no row names"):
+            with pytest.raises(Conflict, match="orphaned fragments"):
                 await purge(small, 1)
         else:
             assert (await purge(small, 1), holding(small)) == (0, fate == "gets its row")

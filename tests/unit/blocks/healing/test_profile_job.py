@@ -255,13 +255,13 @@ async def test_everything_of_the_bucket_is_stored_anew_and_nothing_else(tmp_path
         await furnish(bench)
         job = await job_for(bench, profile="rs-2-1")
         assert job.plan.steps == ("set the policy", "tell the shards", "store anew")
-        assert any("rs-4-2 becomes rs-2-1" in line for line in job.plan.lines)
+        assert any("change from rs-4-2 to rs-2-1" in line for line in job.plan.lines)
         assert job.plan.warnings == ("the new profile tolerates fewer failures",)
         await job.to_the_end()
         assert bench.profiles() == {("rs-2-1", ""), ("replica-2", "")}
         assert bench.profiles("other") == {("rs-4-2", "")}
         assert job.done == job.plan.total == 8
-        assert job.results[-1].startswith("7 blocks")
+        assert job.results[-1].startswith("re-encoded 7 blocks")
         await bench.whole()
         stale = PutObject(bucket="bkt", key="x", bucket_epoch=bench.row.epoch - 1, size=1, etag="e", inline=b"x")
         with pytest.raises(Conflict, match="changed meanwhile"):
@@ -404,7 +404,7 @@ async def test_the_job_fails_when_somebody_sets_another_policy_meanwhile(tmp_pat
             bench.control.send(SetBucketPolicy(name="bkt", profile="replica-3"))
 
         job.before_commit = override
-        with pytest.raises(Conflict, match="another policy"):
+        with pytest.raises(Conflict, match="policy of bucket bkt was changed"):
             await job.to_the_end()
         await bench.whole()
 

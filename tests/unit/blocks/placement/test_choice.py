@@ -105,9 +105,9 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     found = choose(policy, even_domains(nodes=3), Tier.HIGH_STAKES)
     assert found.profile.name == "replica-3"
     text = "; ".join(found.reasons)
-    assert "tier high-stakes (of the cluster) and criticality critical: 4 losses" in text
+    assert "tier high-stakes (cluster default) and criticality critical: must survive 4 losses" in text
     assert "3 devices on 3 nodes: 3 failure domains" in text
-    assert "4 surviving losses requires at least 5" in text
+    assert "surviving 4 losses requires at least 5" in text
     assert choose(Policy(profile="standard"), even_domains(nodes=9)).reasons == ("standard is an alias for rs-6-3",)
 
 
@@ -121,7 +121,7 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
         ("replica-5", {"devices": 4}, "needs 5 devices"),
         ("standard", {"devices": 8}, "needs 9 devices"),
         ("rs-4-2", {"devices": 6, "nodes": 3}, ""),
-        ("rs-4-2", {"devices": 6, "nodes": 2}, "needs 6 devices on at least 3 nodes, 2 on a node at most"),
+        ("rs-4-2", {"devices": 6, "nodes": 2}, "needs 6 devices on at least 3 nodes, at most 2 per node"),
         ("rs-4-2", {"devices": 6, "nodes": 1}, ""),
         ("rs-10-2", {"devices": 12, "nodes": 4}, "on at least 6 nodes"),
         ("replica-2", {"devices": 4, "nodes": 2}, ""),

@@ -89,7 +89,7 @@ def test_zones_that_are_survived_less_are_told_and_refused_nowhere() -> None:
     before = equal(9, zones=3)
     moved = change(before, [device for device in before if device.zone != "z2"], "rs-4-2")
     assert risk.refusals(moved) == ()
-    assert any("losses of zones survived fall from 1 to 0" in text for text in risk.warnings(moved))
+    assert any("tolerated losses of zones drop from 1 to 0" in text for text in risk.warnings(moved))
     assert not any("racks" in text for text in risk.warnings(moved)), "racks say no more than zones here"
 
 

@@ -60,7 +60,7 @@ def is_empty(cluster: JobCluster, row: JobRow) -> None:
     assert world.held_by(LEAVING) == 0
     assert device_on(LEAVING) not in {placed.device for placed in world.blocks.layout().devices}
     assert row.done == row.total > 0
-    assert "may be retired" in row.result
+    assert "can be retired" in row.result
 
 
 def is_empty_by_one_layout(cluster: JobCluster, row: JobRow) -> None:
@@ -70,7 +70,7 @@ def is_empty_by_one_layout(cluster: JobCluster, row: JobRow) -> None:
 
 def is_back(cluster: JobCluster, row: JobRow) -> None:
     assert not world_of(cluster).row(LEAVING).draining
-    assert row.state is JobState.CANCELLED or "takes data again" in row.result
+    assert row.state is JobState.CANCELLED or "accepts data again" in row.result
 
 
 def is_retired(cluster: JobCluster, row: JobRow) -> None:

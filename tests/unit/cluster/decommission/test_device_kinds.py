@@ -131,7 +131,7 @@ def test_a_drain_says_what_is_in_its_way_when_nothing_moves_and_is_not_done_befo
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         world.stuck = True
         job = await start(cluster, "device.drain", device=named(4))
-        await until(cluster, job, "in more than 3 copies need another device")
+        await until(cluster, job, "with more than 3 copies need another device")
         row = cluster.job(job)
         assert (row.state, row.done) == (JobState.RUNNING, 0)
         world.stuck = False
@@ -213,7 +213,7 @@ def test_a_device_that_holds_data_is_retired_by_force_and_what_is_given_up_is_sa
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         held = world.held_by(4)
         plan = await kind_of(cluster, "device.retire").plan({"device": named(4)}, force=True)
-        assert f"{held} blocks have" in plan.warnings[0]
+        assert f"in fragments of {held} blocks" in plan.warnings[0]
         job = cluster.create("device.retire", {"device": named(4)}, plan)
         assert (await cluster.over(job)).state is JobState.DONE
         assert world.row(4).state is DeviceState.RETIRED
@@ -250,11 +250,11 @@ def test_a_scrub_waits_for_a_device_whose_node_takes_no_orders_or_does_not_answe
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         job = await start(cluster, "scrub", node="n4")
         world.silent.add(NodeId(4))
-        await until(cluster, job, f"{named(4)} of n4 does not answer")
+        await until(cluster, job, f"{named(4)} of n4, which is not responding")
         world.away.add(NodeId(4))
         world.silent.clear()
         await asyncio.sleep(5)
-        assert "does not answer" in cluster.job(job).blocker
+        assert "is not responding" in cluster.job(job).blocker
         world.away.clear()
         assert (await cluster.over(job, seconds=60)).state is JobState.DONE
         assert world.begun == [(device_on(4), f"job-{job}", False)], "no other device, throttled by client load"
@@ -266,11 +266,11 @@ def test_a_scrub_ends_without_a_device_that_is_given_up_meanwhile() -> None:
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         job = await start(cluster, "scrub")
         world.away.add(NodeId(4))
-        await until(cluster, job, "does not answer")
+        await until(cluster, job, "is not responding")
         world.lose(4)
         row = await cluster.over(job, seconds=60)
         assert row.state is JobState.DONE
-        assert row.result.endswith("1 devices were given up meanwhile")
+        assert row.result.endswith("1 devices were lost or retired during the scrub")
 
     on_cluster(body)
 

@@ -20,7 +20,7 @@ async def test_only_a_goal_that_was_kept_can_be_lost() -> None:
     site = Site(JobCluster(kinds, nodes=len(ZONES)), ZONES)
     whole = site.blocks.layout()
     two_zones = plan_layout([one for one in whole.devices if one.node != 6], epoch=LayoutEpoch(2), partitions=16)
-    assert "photos is to survive the loss of a zone" in next(goals_lost(PHOTOS, site.topology(), whole, two_zones))
+    assert "photos must survive the loss of a zone" in next(goals_lost(PHOTOS, site.topology(), whole, two_zones))
     assert not list(goals_lost(PHOTOS, site.topology(), two_zones, two_zones))
 
 
@@ -30,6 +30,6 @@ async def test_the_last_device_of_a_zone_is_drained_only_by_force() -> None:
     site.policies = PHOTOS
     drain = DeviceDrainKind(SiteSurvey(site.cluster.nodes[NodeId(1)]))
     assert not await drain._goals(101, force=False)
-    with pytest.raises(SafetyRefused, match="photos is to survive"):
+    with pytest.raises(SafetyRefused, match="photos must survive"):
         await drain._goals(106, force=False)
     assert await drain._goals(106, force=True)

@@ -22,7 +22,7 @@ def drained(cluster: JobCluster, row: JobRow) -> None:
     assert node.standing is NodeStanding.DRAINED
     assert world.bytes[NodeId(LEAVING)] == 0
     assert [g for g, members in world.members.items() if LEAVING in members] == [CONTROL_GROUP]
-    assert "may be removed" in row.result
+    assert "can be removed" in row.result
 
 
 def removed(cluster: JobCluster, row: JobRow) -> None:

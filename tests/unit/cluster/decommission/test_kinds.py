@@ -91,7 +91,7 @@ def test_a_drain_is_refused_when_less_is_survived_and_forced_with_the_reason_as_
 def test_a_drain_is_refused_when_the_others_have_too_little_room() -> None:
     async def body(cluster: JobCluster, world: World) -> None:
         world.room = 1
-        with pytest.raises(SafetyRefused, match="has room for"):
+        with pytest.raises(SafetyRefused, match="free but would receive"):
             await kind_of(cluster, "node.drain").plan({"node": "n5"}, force=False)
 
     on_cluster(body)
@@ -145,13 +145,13 @@ def test_blockers_name_the_node_that_is_down_and_that_there_is_no_room() -> None
     async def body(cluster: JobCluster, world: World) -> None:
         world.stuck = True
         job = await start(cluster, "node.drain", node="n5")
-        await until_blocked(cluster, job, "still a member")
+        await until_blocked(cluster, job, "n5 to leave")
         for members in list(world.members.values())[1:]:
             members.discard(NodeId(5))
         world.room = 0
         await until_blocked(cluster, job, "free space (all devices are full)")
         cluster.judge(NodeId(5), Liveness.DOWN)
-        row = await until_blocked(cluster, job, "node n5 is down")
+        row = await until_blocked(cluster, job, "node n5, which is down")
         assert (row.done, row.total) == (0, world.bytes[NodeId(5)])
         world.stuck = False
         assert (await cluster.over(job)).state is JobState.DONE
@@ -166,7 +166,7 @@ def test_a_blocker_names_the_groups_that_the_node_is_still_a_member_of() -> None
         await until_blocked(cluster, job, "n5 to leave group 1, group 2")
         for members in world.members.values():
             members.clear()
-        await until_blocked(cluster, job, "without a leader: control, group 1, group 2")
+        await until_blocked(cluster, job, "a leader for control, group 1, group 2")
 
     on_cluster(body)
 
@@ -185,7 +185,7 @@ def test_a_drain_waits_for_elections_instead_of_refusing() -> None:
 def test_trail_without_any_replica_keeps_no_node_from_leaving_by_force() -> None:
     async def body(cluster: JobCluster, world: World) -> None:
         world.stuck, world.members = True, {AUDIT_GROUP: {}}
-        with pytest.raises(SafetyRefused, match="without a leader now"):
+        with pytest.raises(SafetyRefused, match="groups without a leader"):
             await start(cluster, "node.drain", node="n5")
         job = await start(cluster, "node.drain", node="n5", force=True)
         world.bytes[NodeId(5)] = 0
@@ -212,7 +212,7 @@ def test_a_drain_fails_when_somebody_takes_the_node_back() -> None:
     async def body(cluster: JobCluster, world: World) -> None:
         world.stuck = True
         job = await start(cluster, "node.drain", node="n5")
-        await until_blocked(cluster, job, "still a member")
+        await until_blocked(cluster, job, "n5 to leave")
         stand(world, 5, NodeStanding.ACTIVE)
         world.members[GroupId(1)].discard(NodeId(5))
         world.members[GroupId(2)].discard(NodeId(5))
@@ -252,7 +252,7 @@ def test_a_plan_about_a_dead_node_says_that_it_is_dead_and_what_comes_to_others_
         assert not any("is down" in warning for warning in alive.warnings)
         world.apply(SetNodeLiveness(node=NodeId(5), liveness=Liveness.DOWN))
         plan = await kind_of(cluster, "node.drain").plan({"node": "n5"}, force=True)
-        assert any("n5 is down: it cannot hand anything over" in warning for warning in plan.warnings)
+        assert any("n5 is down, so its data will be rebuilt" in warning for warning in plan.warnings)
 
     on_cluster(body)
 
@@ -265,7 +265,7 @@ def test_what_comes_to_others_adds_up_to_what_leaves_the_node() -> None:
         assert row is not None
         departure = await survey.departure(row, dead=False)
         moves = sum(arrival.takes for arrival in departure.arrivals)
-        besides = [line for line in departure.estimates if "between the devices that stay" in line]
+        besides = [line for line in departure.estimates if "between the remaining devices" in line]
         assert departure.bytes == 7_654_321
         assert moves == departure.bytes or (moves > departure.bytes and len(besides) == 1)
         assert len(departure.arrivals) > 1
@@ -278,6 +278,6 @@ def test_removal_warns_of_supervisors_that_cannot_learn_of_it() -> None:
         world.apply(SetNodeLiveness(node=NodeId(5), liveness=Liveness.DOWN))
         for name in ("n4", "n5"):
             plan = await kind_of(cluster, "node.remove").plan({"node": name}, force=True)
-            assert any("a supervisor on n5" in warning for warning in plan.warnings) is (name == "n4")
+            assert any("the supervisor on n5" in warning for warning in plan.warnings) is (name == "n4")
 
     on_cluster(body)

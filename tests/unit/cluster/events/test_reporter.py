@@ -112,7 +112,7 @@ async def test_election_blames_the_failover_when_the_former_leader_was_switched_
 async def test_elections_are_told_apart_by_who_led_before(bench: Bench) -> None:
     bench.win(range(1), NO_NODE)
     bench.win(range(1, 7), HERE)
-    assert await bench.run(9) == ["n1 was elected to lead control", "n1 was elected again to lead 6 shards"]
+    assert await bench.run(9) == ["n1 was elected leader of control", "n1 was reelected leader of 6 shards"]
 
 
 async def test_ten_thousand_elections_make_ten_events(bench: Bench) -> None:
@@ -153,7 +153,7 @@ async def test_repairs_are_told_twice_however_long_they_take(bench: Bench) -> No
         told += await bench.run(1)
     bench.untold[Need.MOVE, GroupId(5)] += 3
     bench.queued = 1
-    assert told + await bench.run(60) == ["n1 began to rebuild data from failed devices"]
+    assert told + await bench.run(60) == ["n1 started to rebuild data from failed devices"]
     bench.queued = 0
     assert await bench.run(60) == ["n1 repaired 5,000 and moved 3 blocks in about 1 min 40 s"]
     assert (bench.sent[0].kind, bench.sent[0].about) == ("repair.ended", ("node/n1", "group/4", "group/5"))

@@ -46,7 +46,7 @@ class Moving:
         self.groups.catches_up = False
         job = await self.start()
         await asyncio.sleep(30)
-        assert (self.cluster.job(job).blocker, self.groups.nodes()) == ("n4 catches up", [1, 2, 3, 4])
+        assert (self.cluster.job(job).blocker, self.groups.nodes()) == ("n4 to catch up", [1, 2, 3, 4])
         return job
 
     async def refusal(self, arguments: dict[str, str] = MOVE) -> str:

@@ -79,7 +79,7 @@ async def test_dead_nodes_are_removed_after_the_grace_and_one_at_a_time() -> Non
     await watch.passes(3 * GRACE_SECONDS)
     assert watch.removals() == ["n5"]
     assert watch.proposed(CreateJob)[0].asked_by == "autopilot"
-    assert "node.remove is under way" in (await watch.autopilot.review())[1].waits_for
+    assert "node.remove is in progress" in (await watch.autopilot.review())[1].waits_for
 
 
 @virtual
@@ -117,7 +117,7 @@ async def test_the_last_node_of_a_zone_is_removed_only_where_no_goal_needs_the_z
     await watch.passes(4 * GRACE_SECONDS)
     assert watch.removals() == ([] if goal is Goal.ZONE else ["n6"])
     if goal is Goal.ZONE:
-        assert "bucket photos is to survive the loss of a zone, and the quorum of" in await watch.waits_for()
+        assert "bucket photos must survive the loss of a zone, but the quorum of" in await watch.waits_for()
         assert {event.kind for event in watch.proposed(RecordEvent)} == {"autopilot.refused"}
 
 
@@ -139,7 +139,7 @@ async def test_a_removal_that_an_operator_cancelled_is_not_started_again() -> No
     watch.site.apply(AskJob(job=job.job, wish=JobWish.CANCEL))
     await watch.passes(3 * GRACE_SECONDS)
     assert watch.removals() == ["n5"]
-    assert "was cancelled" in await watch.waits_for()
+    assert "ended as cancelled" in await watch.waits_for()
 
 
 @virtual

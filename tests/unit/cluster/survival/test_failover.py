@@ -52,9 +52,14 @@ async def test_a_zone_hands_over_closes_and_returns_with_both_in_the_history() -
     assert doors(at) == {1: CLOSED, 4: CLOSED}
     assert at.cluster.job(job).blocker == "requests in progress on n4"
     at.requests.clear()
-    assert (await at.cluster.over(job)).result.startswith("zone z1 can be shut down; 12 groups handed over, interr")
+    assert (await at.cluster.over(job)).result.startswith(
+        "zone z1 can be shut down; leadership of 12 groups transferred, longest interr"
+    )
 
-    assert "serves again; 4 groups" in (await at.carry_out("failover.zone", zone="z1", return_="yes")).result
+    assert (
+        "is serving again; leadership of 4 groups"
+        in (await at.carry_out("failover.zone", zone="z1", return_="yes")).result
+    )
     assert not doors(at)
     assert sorted(Counter(at.leader.values()).values()) == [2, 2, 2, 3, 3]
     away, back = await at.history().entries()
@@ -83,7 +88,7 @@ async def test_a_plan_waits_for_an_election_but_not_for_ever(monkeypatch: pytest
     at.electing_until = at.cluster.clock.monotonic() + 2
     assert all(group.working for group in (await assessor.picture()).groups)
     at.electing_until = math.inf
-    with pytest.raises(DwError, match="has no leader now"):
+    with pytest.raises(DwError, match="group 1 has no leader"):
         await at.start("failover.leader", {"group": "1"})
 
 
@@ -94,7 +99,9 @@ async def test_a_node_may_not_be_switched_off_while_another_has_failed_meanwhile
     await asyncio.sleep(8)
     at.cluster.judge(NodeId(6), Liveness.DOWN)
     await asyncio.sleep(60)
-    assert at.cluster.job(job).blocker.startswith("do not shut it down yet: if zone z1 were off, blocks of rs-4-2")
+    assert at.cluster.job(job).blocker.startswith(
+        "do not shut it down yet: if zone z1 were shut down, blocks with profile rs-4-2"
+    )
     at.cluster.judge(NodeId(6), Liveness.UP)
     assert (await at.cluster.over(job)).state is JobState.DONE
 
@@ -106,7 +113,7 @@ async def test_a_zone_may_not_be_switched_off_when_a_node_has_joined_it_meanwhil
     await asyncio.sleep(8)
     at.apply(UpdateNode(node=NodeId(6), addresses=NodeAddresses(grpc="", s3="", admin=""), domain=Domain(zone="z1")))
     ended = await at.cluster.over(job)
-    assert (ended.state, "n6 joined zone z1 meanwhile" in str(ended)) == (JobState.FAILED, True)
+    assert (ended.state, "n6 joined zone z1 during the failover" in str(ended)) == (JobState.FAILED, True)
 
 
 @virtual
@@ -122,7 +129,7 @@ async def test_cancelling_takes_the_node_back_when_nobody_takes_over() -> None:
     at.refusing = True
     job = await at.start("failover.node", {"node": "n1"})
     await asyncio.sleep(20)
-    assert "no other voter takes over control, group 1" in at.cluster.job(job).blocker
+    assert "another voter to take over control, group 1" in at.cluster.job(job).blocker
     at.apply(AskJob(job=job, wish=JobWish.CANCEL))
     await at.cluster.over(job)
     assert not doors(at)
@@ -132,7 +139,9 @@ async def test_cancelling_takes_the_node_back_when_nobody_takes_over() -> None:
 @virtual
 async def test_one_leader_goes_where_it_is_sent_or_the_job_fails() -> None:
     at = site()
-    assert (await at.carry_out("failover.leader", group="2", to="n5")).result.startswith("n5 leads group 2; 1 group")
+    assert (await at.carry_out("failover.leader", group="2", to="n5")).result.startswith(
+        "n5 leads group 2; leadership of 1 group"
+    )
     assert at.leader == {0: 1, 1: 1, 2: 5}
     at.refusing = True
     assert (await at.carry_out("failover.leader", group="control")).error_code == "failover.not_taken_over"
@@ -154,11 +163,11 @@ async def test_a_relieved_node_is_spared_for_a_while_and_is_the_last_resort() ->
 @pytest.mark.parametrize(
     ("places", "stored", "down", "kind", "arguments", "refusal"),
     [
-        (("a", "a", "a"), "replica-3", (), "zone", {"zone": "a"}, "zone a is the last zone"),
+        (("a", "a", "a"), "replica-3", (), "zone", {"zone": "a"}, "zone a is the only zone"),
         (("a", "a", "b"), "replica-3", (), "zone", {"zone": "a"}, "control, group 1, group 2 would have no quorum"),
         (("a", "b", "c"), "replica-3", (2,), "node", {"node": "n1"}, "would have no quorum"),
-        (("a", "b", "c"), "none", (), "node", {"node": "n1"}, "it holds the last copies"),
-        (THREE_ZONES, "rs-4-1", (), "zone", {"zone": "z2"}, "blocks of rs-4-1 could not be read"),
+        (("a", "b", "c"), "none", (), "node", {"node": "n1"}, "it stores the last copies"),
+        (THREE_ZONES, "rs-4-1", (), "zone", {"zone": "z2"}, "blocks with profile rs-4-1 would be unreadable"),
     ],
 )
 @virtual
@@ -188,7 +197,7 @@ async def test_only_force_passes_what_cannot_be_proven(trouble: str) -> None:
         at.full = {NodeId(2), NodeId(3), NodeId(5)}
     else:
         at.stock = BlockCounts(blocks=at.stock.blocks, astray=1)
-    with pytest.raises(SafetyRefused, match=r"photos could not be written|repair is pending"):
+    with pytest.raises(SafetyRefused, match=r"photos would be unwritable|repair is pending"):
         await at.start("failover.zone", {"zone": "z1"})
     assert (await at.carry_out("failover.zone", zone="z1", force=True)).state is JobState.DONE
 
@@ -220,7 +229,7 @@ async def test_bad_input_is_refused_with_a_hint(kind: str, arguments: dict[str, 
 async def test_nothing_is_failed_over_while_a_daemon_might_ignore_it() -> None:
     at = site()
     at.version = 14
-    with pytest.raises(Conflict, match="needs version 15"):
+    with pytest.raises(Conflict, match="requires group version 15"):
         await at.start("failover.node", {"node": "n1"})
 
 
@@ -228,7 +237,7 @@ async def test_nothing_is_failed_over_while_a_daemon_might_ignore_it() -> None:
 async def test_the_second_operator_is_told_who_came_first() -> None:
     at = site()
     first = await at.start("failover.zone", {"zone": "z1"})
-    with pytest.raises(Conflict, match=rf"ann has started failover.zone \(zone z1\) first: job j{first}"):
+    with pytest.raises(Conflict, match=rf"ann has already started failover.zone \(zone z1\): job j{first}"):
         await at.start("failover.zone", {"zone": "z2"})
 
 
@@ -236,7 +245,7 @@ async def test_the_second_operator_is_told_who_came_first() -> None:
 async def test_a_refusal_names_the_nodes_that_are_failed_over_already() -> None:
     at = site()
     await at.cluster.over(await at.start("failover.zone", {"zone": "z1"}))
-    with pytest.raises(SafetyRefused, match=r"no quorum \(failed over already: n1, n4\)"):
+    with pytest.raises(SafetyRefused, match=r"no quorum \(already failed over: n1, n4\)"):
         await at.start("failover.zone", {"zone": "z2"})
 
 
@@ -252,7 +261,7 @@ async def test_of_two_plans_that_were_both_safe_only_the_first_is_carried_out(zo
         await at.cluster.over(first)
     second = await at.cluster.over(at.cluster.create("failover.zone", wishes[1], plans[1]))
     assert (second.state, second.error_code) == (JobState.FAILED, "job.plan_changed")
-    assert ("things have changed" if late else "has started failover.zone") in second.error
+    assert ("the plan is out of date" if late else "has already started failover.zone") in second.error
     assert (await at.cluster.over(first)).state is JobState.DONE
     assert doors(at) == {1: CLOSED, 4: CLOSED}
 
@@ -266,7 +275,7 @@ async def test_a_plan_is_stale_once_the_leader_or_the_margin_has_changed_but_not
     assert (await at.book().plan("failover.node", wishes["failover.node"], force=False))[1] == hashes["failover.node"]
     at.down(5)
     for kind, wish in wishes.items():
-        with pytest.raises(Conflict, match="no longer the one that was shown"):
+        with pytest.raises(Conflict, match="has changed since it was shown"):
             await at.start(kind, wish, agreed=hashes[kind])
 
 

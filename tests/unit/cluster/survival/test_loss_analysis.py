@@ -94,7 +94,10 @@ async def test_a_goal_is_kept_until_a_node_is_down_and_then_at_risk() -> None:
     assert verdict(at, Goal.ZONE).state is GoalState.KEPT
     at.down(6)  # it has no vote
     found = verdict(at, Goal.ZONE)
-    assert (found.state, found.reason[:46]) == (GoalState.AT_RISK, "rs-4-2 blocks would be unreadable without zon")
+    assert (found.state, found.reason[:59]) == (
+        GoalState.AT_RISK,
+        "blocks with profile rs-4-2 would be unreadable without zone",
+    )
     assert verdict(at, Goal.NODE).state is GoalState.KEPT
     at.down(3)
     assert "control would have no quorum without zone" in verdict(at, Goal.ZONE).reason

@@ -108,7 +108,7 @@ def test_passing_error_shows_as_blocker_and_is_tried_again_with_growing_pauses()
 
     async def story(cluster: JobCluster, job: JobId) -> None:
         row = await until(cluster, job, lambda row: bool(row.blocker))
-        assert (row.blocker, row.state) == ("n4 does not answer; tried again", JobState.RUNNING)
+        assert (row.blocker, row.state) == ("n4 does not answer; retrying", JobState.RUNNING)
         row = await cluster.over(job)
         assert (row.state, row.blocker, row.attempts) == (JobState.DONE, "", 1)
         pauses = [b - a for a, b in pairwise(failures)]

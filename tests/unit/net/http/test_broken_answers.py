@@ -31,7 +31,7 @@ async def test_exchange_fails_when_a_chunk_is_malformed(monkeypatch: pytest.Monk
             await answer.content.read(100)
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
-        with pytest.raises(Unavailable, match="cannot be read"):
+        with pytest.raises(Unavailable, match="the response is invalid"):
             await ask(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
 
 

@@ -117,7 +117,7 @@ def test_lifetime_is_cut_when_the_authority_ends_before(clock) -> None:
 def test_signing_is_refused_when_the_authority_has_expired(clock) -> None:
     short = create_authority("c1" * 16, clock=clock, days=10)
     clock.now_ms += 11 * DAY_MS
-    with pytest.raises(Unauthenticated, match="authority"):
+    with pytest.raises(Unauthenticated, match="CA certificate"):
         short.issue_operator("ann", clock=clock)
 
 

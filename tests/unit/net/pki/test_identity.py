@@ -109,7 +109,7 @@ def test_identity_is_refused_when_its_description_was_changed(directory, clock, 
 
 def test_identity_is_refused_when_another_authority_stands_there(directory, clock) -> None:
     (directory / "authority.pem").write_bytes(create_authority(ClusterId("c1" * 16), clock=clock).certificate)
-    with pytest.raises(Corrupt, match="did not sign"):
+    with pytest.raises(Corrupt, match="not signed by the CA"):
         identity.load(directory, clock=clock)
 
 
@@ -117,7 +117,7 @@ def test_identity_is_refused_when_key_and_certificate_differ(directory, clock, n
     path = directory / "node.pem"
     certificate = path.read_bytes().partition(b"-----BEGIN CERTIFICATE-----")
     path.write_bytes(new_identity(5).credential.key + b"".join(certificate[1:]))
-    with pytest.raises(Corrupt, match="does not belong"):
+    with pytest.raises(Corrupt, match="does not match"):
         identity.load(directory, clock=clock)
 
 

@@ -131,7 +131,7 @@ async def test_a_message_is_refused_when_it_was_damaged_or_is_too_large() -> Non
     with far:
         lane = await SocketCarrier.over(near)
         far.sendall(b"\0\0\0\x05x1234" + b"\x7f\0\0\0")
-        with pytest.raises(Unavailable, match="damaged"):
+        with pytest.raises(Unavailable, match="corrupted"):
             await Checksummed(lane).read()
         with pytest.raises(Corrupt):
             await lane.read()

@@ -226,7 +226,7 @@ async def test_a_call_ends_when_grpc_keeps_it_beyond_its_deadline(mutation: bool
     async def stuck(*_: object, **__: object) -> None:
         await asyncio.Event().wait()
 
-    with pytest.raises(kind, match="the call timed out"):
+    with pytest.raises(kind, match="timed out"):
         await asyncio.wait_for(call(stuck, b"", seconds=0.01, mutation=mutation), SECONDS)
 
 

@@ -91,7 +91,7 @@ def test_clock_is_a_fault_when_it_cannot_be_right(configured, now_ms) -> None:
 
 def test_device_is_a_fault_when_its_directory_is_missing(configured, tmp_path) -> None:
     (line,) = _lines(configured(f"[[device]]\npath = '{tmp_path / 'unmounted'}'\n"))
-    assert line.startswith(f"device[0].path: {tmp_path / 'unmounted'} is not there")
+    assert line.startswith(f"device[0].path: {tmp_path / 'unmounted'} does not exist")
 
 
 def test_directory_is_a_fault_when_a_file_stands_in_the_way(configured, tmp_path) -> None:
@@ -131,14 +131,14 @@ def test_key_is_a_fault_when_it_belongs_to_another_certificate(configured, tmp_p
     certificate, key = _pair(tmp_path)
     key.write_bytes(private_key_pem(new_private_key()))
     (line,) = _lines(configured(f"[tls]\ns3_certificate = '{certificate}'\ns3_key = '{key}'\n"))
-    assert line.startswith(f"tls.s3_key: {key} does not belong to {certificate}")
+    assert line.startswith(f"tls.s3_key: {key} does not match {certificate}")
 
 
 def test_key_is_a_fault_when_everybody_can_read_it(configured, tmp_path) -> None:
     certificate, key = _pair(tmp_path)
     key.chmod(0o644)
     (line,) = _lines(configured(f"[tls]\ns3_certificate = '{certificate}'\ns3_key = '{key}'\n"))
-    assert "can be read by everybody" in line
+    assert "is world-readable" in line
 
 
 def test_both_files_are_faults_when_neither_is_there(configured, tmp_path) -> None:
@@ -162,7 +162,7 @@ def test_identity_is_a_fault_when_it_expired_or_others_can_read_it(configured, t
     assert line.startswith("node.identity_dir: this node's certificate expired")
     (tmp_path / "identity" / "sealing.key").chmod(0o644)
     (line,) = _lines(configured())
-    assert "can be read by others" in line
+    assert "is readable by other users" in line
 
 
 def test_a_file_that_begins_with_a_byte_order_mark_is_read(tmp_path: Path) -> None:

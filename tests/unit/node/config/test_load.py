@@ -84,12 +84,12 @@ def test_seeds_are_a_list_in_the_file_and_separated_by_commas_in_the_environment
 @pytest.mark.parametrize(
     ("text", "fault"),
     [
-        ("[listn]\n", "listn: no such section (did you mean listen?)"),
-        ("[listen]\ngrcp = 'x'\n", "listen.grcp: no such key (did you mean grpc?)"),
-        ("[listen]\ndata_dir = 'x'\n", "listen.data_dir: no such key (data_dir belongs in [node])"),
-        ("[[device]]\npath = '/a'\nweigth = 1\n", "device[0].weigth: no such key (did you mean weight?)"),
-        ("[grpc]\nlisten = 'x'\n", "grpc: no such section (grpc belongs in [listen])"),
-        ("colour = 3\n", "colour: no such section"),
+        ("[listn]\n", "listn: unknown section (did you mean listen?)"),
+        ("[listen]\ngrcp = 'x'\n", "listen.grcp: unknown key (did you mean grpc?)"),
+        ("[listen]\ndata_dir = 'x'\n", "listen.data_dir: unknown key (data_dir belongs in [node])"),
+        ("[[device]]\npath = '/a'\nweigth = 1\n", "device[0].weigth: unknown key (did you mean weight?)"),
+        ("[grpc]\nlisten = 'x'\n", "grpc: unknown section (grpc belongs in [listen])"),
+        ("colour = 3\n", "colour: unknown section"),
         ("raft = 3\n", "raft: must be a section, [raft]"),
         ("[device]\npath = '/a'\n", "device: must be written as [[device]], once per entry"),
         ("[[device]]\nweight = 1\n", "device[0].path: field required"),
@@ -100,11 +100,11 @@ def test_seeds_are_a_list_in_the_file_and_separated_by_commas_in_the_environment
         ),
         (
             "[listen]\ns3 = '::1:7480'\n",
-            """listen.s3: an IPv6 address stands in brackets: "[::1]:7400", not '::1:7480'""",
+            """listen.s3: an IPv6 address must be in brackets: "[::1]:7400", not '::1:7480'""",
         ),
         ("[listen]\ns3 = 7480\n", "listen.s3: must be a string like 127.0.0.1:7400, not '7480'"),
         ("[raft]\ntick_ms = 5\n", "raft.tick_ms: must be greater than or equal to 20, not '5'"),
-        ("[blocks]\nvolume_bytes = '1 GB!'\n", "blocks.volume_bytes: not a size: '1 GB!'"),
+        ("[blocks]\nvolume_bytes = '1 GB!'\n", "blocks.volume_bytes: invalid size: '1 GB!'"),
         ("[cluster]\nseeds = 7400\n", "cluster.seeds: must be a list"),
         ("[cluster]\nseeds = ['n1']\n", "cluster.seeds[0]: must be host:port"),
         ("[telemetry]\nlog_level = 'loud'\n", "telemetry.log_level: must be 'debug', 'info', 'warning' or 'error'"),
@@ -118,33 +118,42 @@ def test_fault_says_where_and_what_when_a_value_is_wrong(write, text, fault) -> 
 @pytest.mark.parametrize(
     ("text", "fault"),
     [
-        ("[listen]\ngrpc = '0.0.0.0:7400'\n", "listen.advertise: is needed"),
-        ("[listen]\ngrpc = '[::]:7400'\n", "listen.advertise: is needed"),
+        ("[listen]\ngrpc = '0.0.0.0:7400'\n", "listen.advertise: is required"),
+        ("[listen]\ngrpc = '[::]:7400'\n", "listen.advertise: is required"),
         ("[listen]\nadvertise = '0.0.0.0:7400'\n", "listen.advertise: 0.0.0.0:7400 is a wildcard"),
-        ("[cluster]\nseeds = ['n1:7400', 'n2:0']\n", "cluster.seeds[1]: n2:0 is not an address that nodes can connect to"),
+        (
+            "[cluster]\nseeds = ['n1:7400', 'n2:0']\n",
+            "cluster.seeds[1]: n2:0 is not an address that nodes can connect to",
+        ),
         ("[listen]\nadvertise = 'n1.example:0'\n", "listen.advertise: must include a port"),
-        ("[listen]\ns3 = '127.0.0.1:7400'\n", "listen.s3: 127.0.0.1:7400 is taken by listen.grpc"),
-        ("[listen]\nadmin = '0.0.0.0:7480'\n", "listen.admin: 0.0.0.0:7480 is taken by listen.s3"),
+        ("[listen]\ns3 = '127.0.0.1:7400'\n", "listen.s3: 127.0.0.1:7400 is already used by listen.grpc"),
+        ("[listen]\nadmin = '0.0.0.0:7480'\n", "listen.admin: 0.0.0.0:7480 is already used by listen.s3"),
         (
             "[postgres]\nenabled = true\nlisten = '127.0.0.1:7480'\n",
-            "postgres.listen: 127.0.0.1:7480 is taken by listen.s3",
+            "postgres.listen: 127.0.0.1:7480 is already used by listen.s3",
         ),
-        ("[postgres]\nenabled = true\nlisten = '0.0.0.0:7432'\n", "tls.postgres_certificate: is needed because other"),
+        (
+            "[postgres]\nenabled = true\nlisten = '0.0.0.0:7432'\n",
+            "tls.postgres_certificate: is required because other",
+        ),
         ("[node]\ndata_dir = 'data'\n", "node.data_dir: data must be an absolute path"),
-        ("[node]\nidentity_dir = '/var/lib/dwd/data/id'\n", "node.identity_dir: /var/lib/dwd/data/id lies in data_dir"),
+        (
+            "[node]\nidentity_dir = '/var/lib/dwd/data/id'\n",
+            "node.identity_dir: /var/lib/dwd/data/id is inside data_dir",
+        ),
         (
             "[[device]]\npath = '/a'\n[[device]]\npath = '/a'\n",
             "device[1].path: /a overlaps with device[0] at /a",
         ),
-        ("[[device]]\npath = '/a'\n[[device]]\npath = '/a/b'\n", "device[1].path: /a/b and device[0] at /a are not"),
+        ("[[device]]\npath = '/a'\n[[device]]\npath = '/a/b'\n", "device[1].path: /a/b overlaps with device[0] at /a"),
         ("[[device]]\npath = 'a'\n", "device[0].path: a must be an absolute path"),
         ("[[device]]\npath = '/a'\nweight = 0\n", "device[0].weight: at least one device"),
         (
             "[[device]]\npath = '/var/lib/dwd/data'\n",
             "device[0].path: /var/lib/dwd/data must be a dedicated directory",
         ),
-        ("[tls]\ns3_key = '/k'\n", "tls.s3_certificate: is missing beside s3_key"),
-        ("[tls]\nadmin_certificate = '/c'\n", "tls.admin_key: is missing beside admin_certificate"),
+        ("[tls]\ns3_key = '/k'\n", "tls.s3_certificate: is required when s3_key is set"),
+        ("[tls]\nadmin_certificate = '/c'\n", "tls.admin_key: is required when admin_certificate is set"),
         ("[raft]\nelection_ticks = 5\n", "raft.election_ticks: 5 must be at least three times heartbeat_ticks"),
         ("[raft]\ntrailing_entries = 10000\n", "raft.trailing_entries: 10000 must be less than"),
         ("[blocks]\nvolume_bytes = 70000000\n", "blocks.volume_bytes: 66.8 MiB must be a whole number of MiB"),
@@ -187,7 +196,7 @@ def test_relation_is_not_judged_when_one_of_its_values_is_faulty(write) -> None:
 @pytest.mark.parametrize("variable", ["DWD_RAFT_TICK", "DWD_RAFT", "DWD_DEVICE_PATH", "DWD_WHATEVER"])
 def test_variable_is_refused_when_it_names_no_setting(variable) -> None:
     (found,) = _faults(None, {variable: "1"})
-    assert found.startswith(f"{variable}: no such setting")
+    assert found.startswith(f"{variable}: unknown setting")
 
 
 def test_secret_stays_hidden_when_its_value_is_wrong(write) -> None:
@@ -200,14 +209,14 @@ def test_secret_stays_hidden_when_its_value_is_wrong(write) -> None:
 
 def test_fault_names_the_line_when_the_file_is_not_toml(write) -> None:
     (found,) = _faults(write("[node]\nname = \n"))
-    assert found.startswith("is not TOML")
+    assert found.startswith("is not valid TOML")
     assert "line 2" in found
 
 
 def test_file_is_refused_when_it_is_not_text_or_too_large(tmp_path) -> None:
     path = tmp_path / "dwd.toml"
     path.write_bytes(b"\xff\xfd")
-    assert _faults(path)[0].startswith("is not TOML")
+    assert _faults(path)[0].startswith("is not valid TOML")
     path.write_bytes(b"#" * ((1 << 20) + 1))
     assert _faults(path) == ["is larger than 1048576 bytes"]
 

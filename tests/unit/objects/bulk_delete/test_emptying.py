@@ -120,7 +120,7 @@ async def test_what_is_written_after_the_start_stays(node: ObjectNode) -> None:
     job = await run(node, write)
     await node.meta.shard(node.meta.view.group_of("bkt", "a"), written[0], deadline=soon())  # it comes again, late
     assert await versions(node) == ["a", "g", "z"]
-    assert job.result.endswith("3 were written meanwhile, and stay")
+    assert job.result.endswith("3 were written during the job and were kept")
 
 
 async def test_locked_versions_stay_hidden_and_are_named(node: ObjectNode) -> None:
@@ -130,7 +130,7 @@ async def test_locked_versions_stay_hidden_and_are_named(node: ObjectNode) -> No
     await put(node, "kept", lock=Lock(mode=LockMode.GOVERNANCE, until_unix_ms=CLOCK.unix_ms() + 3_600_000))
     await put(node, "a", "held", "z")
     await node.service.delete(U, "bkt", "kept", deadline=soon())
-    with pytest.raises(Conflict, match=r"but 3 versions.*'held' has a legal hold; 'kept' is under gov"):
+    with pytest.raises(Conflict, match=r"except 3 versions.*'held' is under legal hold; 'kept' is under gov"):
         await run(node)
     assert await versions(node) == ["held", "kept!", "kept"]
 
@@ -153,7 +153,7 @@ async def test_nothing_goes_when_the_bucket_was_made_anew_before_the_job_ran(nod
     await node.service.create_bucket(U, "bkt", deadline=soon())
     await put(node, "new")
     job.cursor = b""
-    with pytest.raises(Conflict, match="made anew"):
+    with pytest.raises(Conflict, match="re-created"):
         await kind.run(job)
     assert await versions(node) == ["new"]
 

@@ -102,7 +102,10 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert (held(cluster), len(written)) == (["b"], 2)
     uploads: Any = answer(cluster.machines[owner("u")].tx, ListUploads(bucket="bkt"))
     assert uploads.uploads == ()
-    assert row.result.replace("about ", "") == "deleted 5 objects in bucket bkt; 1 were written meanwhile, and stay"
+    assert (
+        row.result.replace("about ", "")
+        == "deleted 5 objects in bucket bkt; 1 were written during the job and were kept"
+    )
 
 
 @pytest.mark.slow

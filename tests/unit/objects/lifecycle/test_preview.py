@@ -67,5 +67,5 @@ def test_rule_is_told_in_a_sentence() -> None:
     )
     assert describe_rule(found) == (
         "keys under 'a/', tag k=v, larger than 1,000 bytes: expire on 2030-01-01; move to GLACIER after 1 day;"
-        " delete noncurrent versions after 2 days, but for the newest 3; abort incomplete uploads after 7 days"
+        " delete noncurrent versions after 2 days, except the newest 3; abort incomplete uploads after 7 days"
     )

@@ -233,7 +233,7 @@ async def test_missing_webhook_is_named_until_it_is_there(node: ObjectNode) -> N
     hook, there = Hook(), list[Webhook]()
     found = worker(node, hook, webhook_of=lambda _: there[0] if there else None)
     await set_rules(node, RULE)
-    with pytest.raises(NotFound, match="bucket bkt tells webhook hook, which does not exist"):
+    with pytest.raises(NotFound, match="bucket bkt notifies webhook hook, which does not exist"):
         await found.work()
     assert await found.work() is Progress.IDLE, "said once, then after a while again"
     there.append(Webhook(name="hook", url="http://hook"))
@@ -344,7 +344,7 @@ async def test_rules_from_before_the_upgrade_keep_their_names_until_they_are_put
 
 
 async def test_events_that_the_feed_cannot_tell_are_refused(node: ObjectNode) -> None:
-    with pytest.raises(Unavailable, match="being upgraded"):
+    with pytest.raises(Unavailable, match="until the cluster upgrade is complete"):
         await set_rules(node, replace(RULE, events=("s3:ObjectTagging:*",)))
     assert KIND not in node.meta.view.documents("bkt")
 

@@ -42,7 +42,7 @@ async def test_message_is_signed_with_the_key_of_the_remote(server: TestServer) 
 
 @pytest.mark.parametrize(("path", "secret"), [("/take", "another"), ("/move", "secret"), ("/none", "secret")])
 async def test_anything_but_2xx_is_a_failure(server: TestServer, path: str, secret: str) -> None:
-    with pytest.raises(Unavailable, match="was not told"):
+    with pytest.raises(Unavailable, match="delivery to webhook h failed"):
         await HttpPoster().post(Webhook(name="h", url=str(server.make_url(path)), secret=secret), b"{}")
 
 
@@ -65,7 +65,7 @@ async def test_answer_in_single_bytes_counts_when_it_ends_in_time(whole: bool, m
             await HttpPoster().post(webhook, b"{}")
         else:
             monkeypatch.setattr("dwd.objects.notifications.webhook.SECONDS", 0.2)
-            with pytest.raises(Unavailable, match="delivery to webhook h failed: it did not answer within"):
+            with pytest.raises(Unavailable, match="delivery to webhook h failed: no response within"):
                 await HttpPoster().post(webhook, b"{}")
         with suppress(TimeoutError):  # on a slow machine the deadline may have come before the connection
             await asyncio.wait_for(ended.wait(), 1)
@@ -74,18 +74,18 @@ async def test_answer_in_single_bytes_counts_when_it_ends_in_time(whole: bool, m
 async def test_answer_is_declined_when_it_is_compressed(server: TestServer) -> None:
     webhook = Webhook(name="h", url=str(server.make_url("/encode")))
     assert await HttpPoster().ask(webhook, b"identity", bytes_max=99) == b"merged"
-    with pytest.raises(Conflict, match="encoded its answer"):
+    with pytest.raises(Conflict, match="returned an encoded response"):
         await HttpPoster().ask(webhook, b"gzip", bytes_max=99)
 
 
 async def test_nobody_there_is_a_failure() -> None:
-    with pytest.raises(Unavailable, match="was not told"):
+    with pytest.raises(Unavailable, match="delivery to webhook h failed"):
         await HttpPoster().post(Webhook(name="h", url="http://127.0.0.1:1/"), b"{}")
 
 
 async def test_metadata_service_of_a_cloud_is_not_called(dead_connector: list[str]) -> None:
     with pytest.raises(Unavailable, match="is not allowed"):
         await HttpPoster().post(Webhook(name="h", url="http://169.254.169.254/latest"), b"{}")
-    with pytest.raises(Unavailable, match="the connection broke"):
+    with pytest.raises(Unavailable, match="the connection was lost"):
         await HttpPoster().post(Webhook(name="h", url="http://127.0.0.1:1/"), b"{}")
     assert dead_connector == ["127.0.0.1"]

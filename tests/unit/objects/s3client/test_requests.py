@@ -99,5 +99,5 @@ async def test_certificate_is_believed_only_when_its_authority_is_given(tmp_path
                 if authority is not None:
                     assert await bucket.find("k") is None
                     continue
-                with pytest.raises(DwError, match="certificate is not believed"):
+                with pytest.raises(DwError, match="certificate is not trusted"):
                     await bucket.find("k")

@@ -145,7 +145,7 @@ async def test_upload_is_complete_when_the_answer_that_said_so_was_lost() -> Non
 async def test_page_of_a_proxy_is_no_answer() -> None:
     page = b"<!DOCTYPE html><html><body>Bad gateway</body></html>"
     async with scripted([Scripted(status=502, body=page, headers={"content-type": "text/html"})]) as (bucket, _):
-        with pytest.raises(Unavailable, match="502 with text/html that is not S3's"):
+        with pytest.raises(Unavailable, match=r"502 with a non-S3 body \(text/html\)"):
             await bucket.open("k")
     async with scripted([Scripted(body=page, headers={"content-type": "text/html"})]) as (bucket, _):
         assert await code_of(listed(bucket), Corrupt) == "remote.malformed_answer"

@@ -111,7 +111,7 @@ async def test_copy_is_refused_when_a_rule_moves_its_source_meanwhile(
         return await propose(command, **options)
 
     monkeypatch.setattr(tiered.node.meta, "keyed", late)
-    with pytest.raises(Conflict, match="changed meanwhile"):
+    with pytest.raises(Conflict, match="modified concurrently"):
         await tiered.service.copy(ADMIN, CopySource(bucket="bkt", key="k"), "bkt", "copy", deadline=soon())
 
 
@@ -150,7 +150,7 @@ async def test_remote_that_is_away_is_named_and_loses_nothing(tiered: TierNode) 
     with pytest.raises(Unavailable, match="remote far"):
         await finish(tiered.classes)
     assert await get(tiered, "here") == DATA
-    with pytest.raises(Unavailable, match="left alone"):
+    with pytest.raises(Unavailable, match="temporarily skipped"):
         await finish(tiered.classes)
     tiered.far.failure = None
     tiered.depots.resting.clear()

@@ -54,7 +54,7 @@ async def test_every_object_arrives_with_its_headers_and_date(sides: TwoSides) -
     arrived = (await find(sides, "dir/")).headers
     assert arrived.user == {"a": "b", MODIFIED: f"{written:.3f}", SOURCE_ETAG: md5(b"dir/" * 100)}
     assert (arrived.content_type, arrived.system, arrived.tags) == ("text/x", HEADERS.system, HEADERS.tags)
-    assert job.result.startswith(f"{len(objects)} objects, ")
+    assert job.result.startswith(f"{len(objects)} objects (")
     assert job.done == job.plan.total == sum(map(len, objects.values()))
 
 
@@ -107,7 +107,7 @@ async def test_copy_is_not_completed_when_the_source_gives_other_bytes_the_secon
         sides.theirs._buckets["src"].objects["k"] = type(stored)(info=stored.info, data=body["now"])
 
     sides.far.told = flip
-    with pytest.raises(Conflict, match="was read twice, and was not the same"):
+    with pytest.raises(Conflict, match="two reads of 'k' returned different data"):
         await carry_out(ImportKind(sides), ARGUMENTS)
     assert await held(sides.near) == {}
     assert sides.ours._buckets["dst"].uploads == {}
@@ -121,7 +121,7 @@ async def test_newer_objects_stay_unless_all_are_to_be_replaced(sides: TwoSides)
     await fill(sides.near, {"new": b"newer"})
     job = await carry_out(ImportKind(sides), ARGUMENTS)
     assert await held(sides.near) == {"old": b"theirs", "new": b"newer"}
-    assert "1 are newer there and were left: 'new'" in job.result
+    assert "1 are newer in the target and were skipped: 'new'" in job.result
     await carry_out(ImportKind(sides), {**ARGUMENTS, "replace": "all"})
     assert await held(sides.near) == {"old": b"theirs", "new": b"theirs"}
 
@@ -152,7 +152,7 @@ async def test_copy_that_was_written_to_since_stays_though_its_metadata_were_kep
     await fill(sides.near, {"k": b"ours"}, replace(said, user={**said.user, **now}))
     job = await carry_out(ImportKind(sides), ARGUMENTS)
     assert await held(sides.near) == {"k": b"ours"}
-    assert "1 are newer there and were left: 'k'" in job.result
+    assert "1 are newer in the target and were skipped: 'k'" in job.result
 
 
 async def test_copy_that_was_edited_since_stays_though_its_metadata_tell_of_no_change(sides: TwoSides) -> None:

@@ -193,7 +193,7 @@ async def test_a_failed_handover_names_its_cause(tmp_path: Path) -> None:
         leader, (taker, _) = await cluster.leader(), await cluster.followers()
         await until(lambda: taker.value("a") == "1")
         cluster.network.isolate(taker.id)
-        with pytest.raises(DeadlineExceeded, match="in time: the target stopped responding"):
+        with pytest.raises(DeadlineExceeded, match="timed out: the target stopped responding"):
             await leader.host.transfer(GROUP, taker.id, deadline=soon())
 
 

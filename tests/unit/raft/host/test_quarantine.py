@@ -81,7 +81,7 @@ async def test_it_neither_serves_nor_stands_when_it_restarts_in_quarantine(tmp_p
         await node.restart()
         assert node.host.status(GROUP).quarantined == "wrong"
         assert not node.host.serves(GROUP)
-        with pytest.raises(Unavailable, match="not trusted"):
+        with pytest.raises(Unavailable, match="is quarantined"):
             await node.host.read_index(GROUP, deadline=soon(0.2))
         with pytest.raises(NotLeader):
             await node.host.propose(GROUP, b"x=1", deadline=soon(0.2))

@@ -40,7 +40,7 @@ async def test_nobody_speaks_for_a_member_when_it_is_not_its_node(tmp_path: Path
         )
         with structlog.testing.capture_logs() as logs:
             one.transport.send(leader.id, GROUP, [heartbeat])
-            await until(lambda: any(line["event"] == "messages were refused" for line in logs), "the complaint")
+            await until(lambda: any(line["event"] == "messages rejected" for line in logs), "the complaint")
         assert leader.host.status(GROUP).term == term
 
 

@@ -112,7 +112,7 @@ async def test_leadership_goes_to_a_faster_disk_and_stays_there_when_the_leaders
         await until(
             lambda: leader.value("a") == "2" and leader.host.status(GROUP).applied == taker.host.status(GROUP).applied
         )
-        with pytest.raises(DeadlineExceeded, match="the chosen voter declines: its log disk is slow"):
+        with pytest.raises(DeadlineExceeded, match="the target declined: its log disk is slow"):
             await taker.host.transfer(GROUP, leader.id, deadline=soon())
 
 

@@ -94,7 +94,7 @@ async def test_an_operator_chooses_whose_owner_and_settings_stay(
     assert await contents(world) == {(owner, b"eu", b"us", b"us")}
     assert {site.meta.view.documents(BUCKET).get("cors") for site in world.sites} == {cors}
     assert ["notification" in site.meta.view.documents(BUCKET) for site in world.sites[:2]] == [not keeper, keeper]
-    with pytest.raises(Conflict, match="do not each have a bucket"):
+    with pytest.raises(Conflict, match="does not conflict with a bucket"):
         await merge(world.sites[keeper])
 
 
@@ -127,5 +127,5 @@ async def test_no_protection_is_merged_away(world: World, kind: str) -> None:
     await make_both(world)
     await do(world.sites[1], document("versioning", b"enabled"), document(kind, b"[]"))
     await clash_is_known(world)
-    with pytest.raises(Conflict, match=f"in other ways: {kind}"):
+    with pytest.raises(Conflict, match=f"different object protections: {kind}"):
         await merge(world.sites[0])

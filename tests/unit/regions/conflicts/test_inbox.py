@@ -66,7 +66,7 @@ async def test_losers_of_every_size_are_taken_without_their_customers_key(world:
     secret, lost = os.urandom(32), {str(size): os.urandom(size) for size in (0, 100, 100_000, BLOCK_BYTES + 1)}
     writes = [write for key, data in lost.items() for write in ((eu, key, data), (us, key, b"won"))]
     await clash(world, *writes, encryption=Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=secret))
-    with pytest.raises(InvalidArgument, match="only its client"):
+    with pytest.raises(InvalidArgument, match="customer-provided key"):
         await call(us, "ResolveConflict", key="100", keep="both")
     for one in (await call(us, "ListConflicts")).conflicts:
         await call(us, "ResolveConflict", key=one.key, id=one.id, seen=one.seen, keep="loser")
@@ -123,7 +123,7 @@ async def test_deleted_bucket_returns_for_a_record_that_its_deleter_had_not_seen
     world.wires.meddle = plain
     await world.converge()
     assert (await call(eu, "ShowConflict", key="k")).loser.preview == b"acknowledged"
-    with pytest.raises(Conflict, match="writes that lost"):
+    with pytest.raises(Conflict, match="unresolved conflicts"):
         await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
 
 

@@ -334,7 +334,7 @@ def test_old_disks_warn_of_what_is_missing_when_the_peer_is_lost(tmp_path: Path,
         assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([WON], [])
         ((text, severity),) = eu.rows("SELECT text, severity FROM events WHERE kind = 'region.caught_up'", control=True)
         assert "conflict records" in text
-        assert "serves what it has. It may lack" in text
+        assert "serves the data it has. It may lack" in text
         assert severity == Severity.WARNING
 
     in_two_regions(scenario)(tmp_path)
@@ -486,7 +486,7 @@ def test_records_count_against_quotas_for_clients_alone(tmp_path: Path, holder: 
         admin: Any = SimpleNamespace(meta=eu.meta, deadline=eu.soon)
         shown = await quota_of(admin, holder, name)
         assert (shown.bytes, shown.objects) == (LOST + WON, 1)
-        with pytest.raises(PermissionDenied, match=r"conflict records take 100 bytes.*dwctl geo conflict resolve"):
+        with pytest.raises(PermissionDenied, match=r"conflict records use 100 bytes.*dwctl geo conflict resolve"):
             await put(eu, 1, "refused")
         await put(us, 2, "replicated")
         await settled(eu, us)

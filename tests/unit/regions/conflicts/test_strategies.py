@@ -283,5 +283,5 @@ async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, dele
 def test_page_or_gzip_is_a_merge_only_when_a_side_is_one_too(answer: bytes) -> None:
     webhook = Webhook(name="shop", url="")
     hook._require_merge(webhook, answer, [b"a", answer])
-    with pytest.raises(Conflict, match="neither side"):
+    with pytest.raises(Conflict, match="neither version"):
         hook._require_merge(webhook, answer, [b"a", b"b"])

@@ -177,14 +177,14 @@ async def test_the_source_opens_when_lag_stays_or_the_job_is_cancelled(
     await eu.put("stuck", b"x")
     monkeypatch.setattr(planned, "CLOSED_MS_MAX", 0)
     run = await Run(us, "failover", region="eu").plan()
-    with pytest.raises(Conflict, match="to deliver: 1 change"):
+    with pytest.raises(Conflict, match="replication of 1 change"):
         await run.steps(planned.STOP, planned.DELIVER)
     await opens(eu)
 
     run = await Run(us, "failover", region="eu").plan()
     await run.steps(planned.STOP)
     await run.kind.cancelled(run.job)
-    with pytest.raises(Conflict, match="called off"):
+    with pytest.raises(Conflict, match="was cancelled"):
         await run.steps(planned.STOP, planned.SWITCH)
     await opens(eu)
     assert [one.outcome for one in charter(us).failovers] == [Outcome.CANCELLED] * 2
@@ -233,13 +233,13 @@ async def test_one_of_two_decides_alone_only_when_forced(two: World, kind: str, 
 async def test_removal_is_refused_while_something_would_be_lost(two: World, monkeypatch: pytest.MonkeyPatch) -> None:
     eu, us = two.sites
     monkeypatch.setattr(removal, "SETTLE_SECONDS", 0)
-    with pytest.raises(SafetyRefused, match="still takes writes"):
+    with pytest.raises(SafetyRefused, match="still accepts writes"):
         await Run(us, "remove", region="eu").plan()
     hold_objects(two, "eu")
     await eu.put("unsent", b"x")
     drain = await Run(us, "drain", region="eu").plan()
     await drain.steps(planned.STOP)
-    with pytest.raises(SafetyRefused, match="changes that others lack"):
+    with pytest.raises(SafetyRefused, match="changes that are not replicated yet"):
         await Run(us, "remove", region="eu").plan()
     hold_objects(two)
     await drain.steps(planned.DELIVER, planned.SWITCH)
@@ -306,7 +306,7 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
     await until(lambda: own(eu).epoch == 2)
     await opens(eu)
     await until(lambda: charter(us).numbered(eu.region.number).takes_writes)
-    with pytest.raises(SafetyRefused, match="a bucket of their own named today"):
+    with pytest.raises(SafetyRefused, match="a different bucket named today"):
         await Run(us, "failback", region="eu").plan()
 
 
@@ -327,7 +327,7 @@ async def test_a_region_lets_go_of_its_clients_only_without_a_majority(
     await sees(three, eu, Partition.SINGLE_LINK)
     assert not diverted(eu)
     three.wires.cut("eu", "ap")
-    await until(lambda: "eu has reached no majority" in diverted(eu))
+    await until(lambda: "eu has been unable to reach a majority" in diverted(eu))
     assert not diverted(us)
     await eu.put("taken", b"x")
     await when_cut_off(eu, "serve")
@@ -348,7 +348,10 @@ async def test_one_of_two_keeps_its_clients_and_the_plan_says_so(two: World, mon
     await sees(two, eu, Partition.SPLIT)
     await eu.put("taken", b"x")
     assert not diverted(eu)
-    assert "two regions cannot know" in (await Run(us, "fence", region="eu").plan(force=True)).job.plan.lines[1]
+    assert (
+        "with only two regions, it is unknown"
+        in (await Run(us, "fence", region="eu").plan(force=True)).job.plan.lines[1]
+    )
 
 
 async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -376,9 +379,9 @@ async def test_no_write_is_taken_once_the_failover_of_a_leasing_region_is_done(
         return request
 
     three.wires.meddle = meddle
-    assert "eu takes no writes" in await Run(us, "fence", region="eu").whole()
+    assert "eu rejects writes" in await Run(us, "fence", region="eu").whole()
     assert own(eu).state is RegionState.ACTIVE
-    with pytest.raises(Unavailable, match="eu has reached no majority"):
+    with pytest.raises(Unavailable, match="eu has been unable to reach a majority"):
         await eu.put("late", b"x")
     hold_objects(three)
     await until(lambda: own(eu).epoch == 2)
@@ -397,7 +400,7 @@ async def test_a_write_is_not_acknowledged_when_the_lease_ends_under_it(
     async def write() -> None:
         monkeypatch.setattr(isolation, "LEASE_MS", 0)
 
-    with pytest.raises(OutcomeUnknown, match="no majority"):
+    with pytest.raises(OutcomeUnknown, match="unable to reach a majority"):
         await eu.node.context.gate.write(write, deadline=soon())
 
 
@@ -415,7 +418,7 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     await three.eventually(lambda: eu.get("meanwhile"))
     await until(lambda: own(eu).epoch == 2)
     await eu.parts.sender.work()
-    with pytest.raises(Unavailable, match="first counts"):
+    with pytest.raises(Unavailable, match="still counting"):
         await eu.parts.sender.replicator(us.region, eu.meta.view.bucket(BUCKET)).carry(Slot(key="a", name=NULL_VERSION))
     eu.workers.resume(AutoFailover.name)
     await opens(eu)

@@ -61,7 +61,7 @@ async def as_newcomer(world: World) -> None:
 async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: World) -> None:
     eu, us = two.sites
     await us.put("k", b"x")
-    with pytest.raises(Conflict, match="has not heard"):
+    with pytest.raises(Conflict, match="has not been notified"):
         await us.parts.paxos.secede(deadline=soon())
     two.wires.cut("eu", "us")
     before = await eu.parts.failover.change(lambda known: transitions.remove(known, 2), without=2)

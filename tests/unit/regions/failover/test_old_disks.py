@@ -46,7 +46,7 @@ async def lose_a_write(site: Site) -> None:
     await asyncio.sleep(SETTLE_SECONDS)
     restore()
     await asyncio.sleep(4)
-    assert "old disks" in site.regions.why_not_ready()
+    assert "outdated disks" in site.regions.why_not_ready()
 
 
 @in_two_regions
@@ -56,9 +56,9 @@ async def test_removal_is_refused_until_the_remaining_region_has_caught_up(eu: S
     with stalled_purge:
         await lose_a_write(eu)
         kind = RegionRemoveKind(eu.parts.failover)
-        with pytest.raises(SafetyRefused, match="old disks"):
+        with pytest.raises(SafetyRefused, match="outdated disks"):
             await kind.plan(US, force=False)
-        with pytest.raises(SafetyRefused, match="old disks"):
+        with pytest.raises(SafetyRefused, match="outdated disks"):
             await kind.run(earlier)
         assert "lose later writes" in (await kind.plan(US, force=True)).warnings[0]
     await caught_up(eu)
@@ -72,15 +72,15 @@ async def test_planned_failover_sends_no_clients_to_old_disks(eu: Site, us: Site
     earlier = SoloJob(await kind.plan(US, force=False), US)
     with stalled_purge:
         await lose_a_write(eu)
-        with pytest.raises(SafetyRefused, match="old disks"):
+        with pytest.raises(SafetyRefused, match="outdated disks"):
             await kind.plan(US, force=True)
         with patch.object(earlier, "wait", side_effect=TimeoutError), pytest.raises(TimeoutError):
             await kind.run(earlier)
-        assert "old disks" in earlier.blockers[0]
+        assert "outdated disks" in earlier.blockers[0]
         earlier.step = planned.STEPS.index(planned.STOP)
         await kind.run(earlier)
         earlier.step = planned.STEPS.index(planned.DELIVER)
-        with patch.object(planned, "CLOSED_MS_MAX", -1), pytest.raises(Conflict, match="old disks"):
+        with patch.object(planned, "CLOSED_MS_MAX", -1), pytest.raises(Conflict, match="outdated disks"):
             await kind.run(earlier)
 
 
@@ -93,12 +93,12 @@ async def test_region_that_leaves_a_bucket_keeps_what_old_disks_lack(eu: Site, u
         settings = encode_replication(Replication(regions=("eu",)))  # as if eu had been silent
         await keep_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
         await asyncio.sleep(4)
-        with pytest.raises(Unavailable, match="old disks"):
+        with pytest.raises(Unavailable, match="outdated disks"):
             await us.parts.leaving.plan({"bucket": BUCKET}, force=True)
     await caught_up(eu)
-    with pytest.raises(Conflict, match="no holder") as refused:
+    with pytest.raises(Conflict, match="no region of bucket") as refused:
         await carry_out(us.parts.leaving, {"bucket": BUCKET})
-    assert "old disks" in refused.value.hint
+    assert "outdated disks" in refused.value.hint
     await configure(us, everywhere=True)
     await asyncio.sleep(4)
     await us.parts.anti_entropy.compare(us.region, eu.region, Bookmark(), mend=True)  # as `dwctl geo sync` does
@@ -122,4 +122,4 @@ async def test_warning_names_an_unfinished_purge_and_the_other_peers(eu: Site, u
         await asyncio.sleep(SETTLE_SECONDS)
         ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
     assert "deleted or disposed of may be served again" in text
-    assert "only once catching up with ap has ended" in text
+    assert "only after it has caught up with ap" in text

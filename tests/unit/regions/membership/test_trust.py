@@ -88,7 +88,7 @@ async def test_an_older_roster_does_not_return_by_way_of_a_region_that_is_behind
     eu, us, _ = world.sites
     world.wires.cut("eu", "us")
     await change(eu, invite_sa)
-    with pytest.raises(Conflict, match="does not follow"):
+    with pytest.raises(Conflict, match="not a valid successor"):
         await eu.parts.paxos.learn(encode_charter(replace(charter(us), revision=9)), teller=us.region, deadline=soon())
 
 
@@ -96,7 +96,7 @@ async def test_an_operator_vouches_for_the_witness_when_the_proposer_is_lost(wor
     eu, us, _ = world.sites
     world.wires.cut("eu", "us")
     decided = await change(eu, invite_sa)
-    with pytest.raises(Unavailable, match=r"concerns \['sa'\]") as refused:
+    with pytest.raises(Unavailable, match=r"affecting \['sa'\]") as refused:
         await us.parts.paxos.change(label("x"), believed="another", deadline=soon())
     fingerprint = refused.value.hint.split()[-1].strip("`")
     assert await us.parts.paxos.change(lambda same: same, believed=fingerprint, deadline=soon()) == decided

@@ -54,7 +54,7 @@ async def test_copies_go_without_a_trace_and_come_again_with_the_region(world: W
     await world.converge()
     for body in (b"1", b"2" * 200_000):
         await ap.put("versions", body)
-    with pytest.raises(Conflict, match="holds bucket"):
+    with pytest.raises(Conflict, match="configured to store bucket"):
         await drop(ap)
     await move(world, "eu", "us")
     await world.converge()
@@ -105,7 +105,7 @@ async def test_a_write_that_lost_after_the_region_had_left_becomes_a_conflict_fi
     world.wires.heal()
     await world.converge()
     assert not eu.rows("SELECT 1 FROM displaced")
-    with pytest.raises(Unavailable, match="in conflict"):
+    with pytest.raises(Unavailable, match="conflicts with a write"):
         await drop(ap)
     assert not ap.rows("SELECT 1 FROM objects"), "the winner stays out of the region"
     await world.converge()
@@ -168,12 +168,12 @@ async def test_a_copy_of_which_no_holder_knows_goes_only_by_force(world: World) 
     await move(world, "us")
     await world.converge()
     await world.eventually(lambda: is_whole(us))
-    with pytest.raises(Conflict, match="remembers deleting it"):
+    with pytest.raises(Conflict, match="a record of its deletion"):
         await drop(ap)
     await us.put("later", b"1")
     await us.delete("later")
     await world.eventually(us.collect_tombstones)  # from now on, us might have collected a tombstone of k too
-    with pytest.raises(Conflict, match="remembers deleting it"):
+    with pytest.raises(Conflict, match="a record of its deletion"):
         await drop(ap)
     await drop(ap, force=True)
     assert not ap.rows(ROWS)

@@ -149,12 +149,12 @@ async def test_a_write_stays_whole_when_its_quorum_fails(world: World, monkeypat
     for _ in range(2):
         with pytest.raises(OutcomeUnknown) as raised:
             await eu.objects.complete_upload(USER, BUCKET, "m", upload.upload_id, parts, deadline=soon())
-    assert "held by eu only" in problem_of(raised.value, "id", for_operator=False)["detail"]
+    assert "reached only eu" in problem_of(raised.value, "id", for_operator=False)["detail"]
     async with doors(world) as (door, _):
-        refused(await door.call("PUT", "/bkt/k", data), 503, "held by eu only", "us: lost")
+        refused(await door.call("PUT", "/bkt/k", data), 503, "reached only eu", "us: lost")
         world.wires.cut("eu", "us")
-        refused(await door.call("DELETE", "/bkt/k"), 503, "changed nothing", "2 of 2")
-        refused(await door.call("GET", "/bkt/none"), 503, "changed nothing")
+        refused(await door.call("DELETE", "/bkt/k"), 503, "nothing was changed", "2 of 2")
+        refused(await door.call("GET", "/bkt/none"), 503, "nothing was changed")
         assert (await door.call("GET", "/bkt/k", b"", {"x-dwd-consistency": "local"})).body == data
     world.wires.heal()
     world.wires.meddle = passing
@@ -168,9 +168,9 @@ async def test_levels_are_chosen_by_the_header(world: World, monkeypatch: pytest
 
     await world.sites[0].put("k", b"1")
     async with doors(world) as (eu, _):
-        refused(await eu.call("GET", "/bkt/k", b"", {"x-dwd-consistency": "strong"}), 501, "is not `strong`")
+        refused(await eu.call("GET", "/bkt/k", b"", {"x-dwd-consistency": "strong"}), 501, "does not use `strong`")
         refused(await eu.call("PUT", "/bkt/k", b"", {"x-dwd-consistency": "best"}), 400, "eventual, local, quorum")
-        refused(await eu.call("GET", "/bkt", b"", QUORUM), 501, "a listing shows one region")
+        refused(await eu.call("GET", "/bkt", b"", QUORUM), 501, "listings read from one region")
         monkeypatch.setattr(world.sites[0].meta._router, "answer", no_round)
         assert (await eu.call("GET", "/bkt/k")).status == 503
         assert (await eu.call("GET", "/bkt/k", b"", {"x-dwd-consistency": "eventual"})).body == b"1"
@@ -184,9 +184,9 @@ async def test_a_region_names_the_holders_when_it_is_none_of_them(world: World) 
     async with doors(world) as (_, door):
         for asked in ("GET /k", "PUT /k", "DELETE /k", "GET /k?acl", "POST /k?uploads", "GET ", "GET ?versions"):
             method, target = asked.split(" ")
-            refused(await door.call(method, f"/bkt{target}"), 409, "it is in eu")
+            refused(await door.call(method, f"/bkt{target}"), 409, "it is stored in eu")
     request = quorum.AskToCarry(bucket=BUCKET, identity=us.meta.view.shared_bucket(BUCKET), slot=Slot(key="k", name=1))
-    with pytest.raises(Unavailable, match="do not agree"):
+    with pytest.raises(Unavailable, match="do not yet agree"):
         await us.parts.links.ask(eu.region, request, deadline=soon())
     wrong: dict[str, Any] = {"regions": ["mars"], "consistency": "firm", "rpo_guard": "slow", "rpo_seconds": 1}
     for name, value in wrong.items():
@@ -251,9 +251,9 @@ async def test_rules_that_would_not_be_kept_are_refused(tmp_path: Path) -> None:
     async with clusters(tmp_path, "eu") as world, doors(world) as (eu,):
         await eu.call("PUT", "/bkt")
         for document, words in (
-            (rule("us::bkt"), "needs a federation"),
-            (rule("us::other"), "Another bucket"),
+            (rule("us::bkt"), "requires a federation"),
+            (rule("us::other"), "A different destination bucket"),
             (rule("us::bkt", "<DeleteMarkerReplication><Status>Disabled</Status></DeleteMarkerReplication>"), "Marker"),
         ):
             refused(await eu.call("PUT", "/bkt?replication", document), 501, words)
-        refused(await eu.call("DELETE", "/bkt?replication"), 501, "needs a federation")
+        refused(await eu.call("DELETE", "/bkt?replication"), 501, "requires a federation")

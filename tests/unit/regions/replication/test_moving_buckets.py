@@ -79,7 +79,7 @@ async def test_a_region_that_comes_back_serves_nothing_stale(tmp_path: Path, mon
         await later()
         await us.put("own", b"1")
         assert await us.get("own") == b"1"
-        with pytest.raises(Unavailable, match="cannot ask eu"):
+        with pytest.raises(Unavailable, match="cannot reach eu"):
             await us.get("gone")
         world.wires.heal()
         assert await us.get("gone") is None
@@ -100,10 +100,10 @@ async def test_copies_that_may_have_outlived_their_tombstones_return_only_on_dem
         await eu.delete("k")
         await world.eventually(eu.collect_tombstones)
         for site in world.sites:
-            with pytest.raises(SafetyRefused, match="us has copies"):
+            with pytest.raises(SafetyRefused, match="us has stale copies"):
                 await configure(site, everywhere=True)
         world.wires.cut("eu", "us")
-        with pytest.raises(SafetyRefused, match="us cannot be asked"):
+        with pytest.raises(SafetyRefused, match="us is unreachable"):
             await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="a"),), deadline=soon())
         assert (await configure(eu, everywhere=True, with_stale_copies=True)).everywhere
         world.wires.heal()

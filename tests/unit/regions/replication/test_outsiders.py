@@ -63,13 +63,13 @@ async def test_only_holders_are_told_the_keys_of_a_bucket(world: World) -> None:
     ]
     for site in outsiders:
         for ask in asks:
-            with pytest.raises(Unavailable, match="do not agree"):
+            with pytest.raises(Unavailable, match="do not yet agree"):
                 await site.parts.links.ask(eu.region, ask, deadline=soon())
 
 
 async def test_deleting_the_replication_elsewhere_does_not_move_the_bucket_there(world: World) -> None:
     await leave_us_out(world)
-    with pytest.raises(Conflict, match="it is in eu"):
+    with pytest.raises(Conflict, match="it is stored in eu"):
         await set_destinations(world.sites[1].parts.objects, USER, BUCKET, (), deadline=soon())
 
 

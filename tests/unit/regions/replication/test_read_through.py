@@ -71,7 +71,7 @@ async def test_what_has_not_come_is_read_and_deleted_and_sent_first(
         await until(lambda: len(us.rows("SELECT 1 FROM objects")) == 5)
         world.wires.cut("eu", "us")
         assert [await us.get(key) for key in ("large", "copy", "unread")] == [large, large, None]
-        refused(await door.call("DELETE", "/bkt/unread"), 503, "cannot ask eu")
+        refused(await door.call("DELETE", "/bkt/unread"), 503, "cannot reach eu")
         world.wires.heal()
         feed.set()
         await world.converge()
@@ -128,7 +128,7 @@ async def test_a_new_region_denies_no_object_before_it_is_seeded(
         await us.objects.describe(USER, BUCKET, "marked", lambda same: same, version=hidden.version, deadline=soon())
         assert [await us.get(key) for key in ("k", "marked")] == [b"1", None]
         world.wires.cut("eu", "us")
-        refused(await door.call("GET", "/bkt/k"), 503, "cannot ask eu")
+        refused(await door.call("GET", "/bkt/k"), 503, "cannot reach eu")
         world.wires.heal()
         feed.set()
         debts.set()

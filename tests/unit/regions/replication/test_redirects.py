@@ -22,7 +22,7 @@ async def test_clients_are_sent_on_when_a_region_is_closed_or_lacks_the_bucket(t
     async with federation(tmp_path, "eu", "us") as world, doors(world) as (_, door):
         us = world.sites[1]
         admin: Any = SimpleNamespace(regions=us.parts, deadline=soon)
-        with pytest.raises(InvalidArgument, match="find S3"):
+        with pytest.raises(InvalidArgument, match="has an S3 URL"):
             await configure(us, redirect=True)
         with pytest.raises(InvalidArgument):
             await set_region(admin, "eu", RegionSpec(s3_url="https://eu\r\nx: y"))

@@ -217,9 +217,9 @@ async def test_concurrent_governance_and_compliance_each_hold_for_their_own_time
     await lock(eu, running, retention=replace(long, until_unix_ms=now + 2 * DAY_MS), bypass=True)
     await world.converge()
     for site in world.sites:
-        with pytest.raises(PermissionDenied, match="under compliance"):
+        with pytest.raises(PermissionDenied, match="in compliance mode"):
             await lock(site, running, retention=Lock(), bypass=True)
-        with pytest.raises(PermissionDenied, match="under compliance"):
+        with pytest.raises(PermissionDenied, match="in compliance mode"):
             await site.objects.delete_version(USER, BUCKET, "k", running, bypass=True, deadline=soon())
         assert len(await versions_in(site)) == 1
 

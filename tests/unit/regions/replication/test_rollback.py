@@ -1,4 +1,4 @@
-"""A region is started on old disks, and its peer remembers how far it had come."""
+"""A region is started with outdated disks, and its peer remembers how far it had come."""
 
 from __future__ import annotations
 
@@ -244,7 +244,7 @@ async def test_it_serves_nobody_until_it_has_caught_up_or_the_peer_is_failed_ove
     restore = us.back_up()
     await asyncio.sleep(SETTLE_SECONDS)
     restore()
-    with pytest.raises(Unavailable, match="was started on old disks"):
+    with pytest.raises(Unavailable, match="was started with outdated disks"):
         await us.objects.head(USER, BUCKET, "k", deadline=us.soon())
     net.cut(eu, us)
     await asyncio.sleep(SETTLE_SECONDS)

@@ -42,8 +42,8 @@ async def test_a_region_gets_what_rules_choose_and_no_copy_goes_stale(
             None,
             "REPLICA",
         ]
-        refused(await us.call("GET", "/bkt/a/1", b"", QUORUM), 409, "only a part")
-        refused(await us.call("DELETE", "/bkt?replication"), 409, "only a part")
+        refused(await us.call("GET", "/bkt/a/1", b"", QUORUM), 409, "only part")
+        refused(await us.call("DELETE", "/bkt?replication"), 409, "only part")
         standing = await whole.parts.failover.gate.standing(
             await whole.parts.failover.charter(), whole.region, part.region
         )
@@ -88,7 +88,7 @@ async def test_lag_and_comparisons_go_on_when_one_bucket_has_unreadable_settings
         await eu.objects.set_document(USER, BUCKET, REPLICATION, b'{"later": 1}', deadline=soon())
         assert [one.operations for one in await backlogs(eu.meta, deadline=soon())] == [1]
         (found,), _ = await eu.parts.anti_entropy.compare(eu.region, us.region, Bookmark(), mend=False)
-        assert "cannot be read" in str(found.trouble)
+        assert "cannot read" in str(found.trouble)
 
 
 async def test_stale_copies_seed_no_region_that_is_added_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

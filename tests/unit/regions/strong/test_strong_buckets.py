@@ -82,7 +82,7 @@ async def test_one_racer_wins_and_what_needs_no_vote_is_refused(world: World) ->
         refused(await us.call("PUT", "/bkt?lifecycle", EXPIRY), 501, "expire")
         refused(await us.call("DELETE", "/bkt/k?tagging"), 501, "tags")
         refused(await us.call("DELETE", "/bkt"), 501, "deleting the bucket")
-        with pytest.raises(InvalidArgument, match="leaving out"):
+        with pytest.raises(InvalidArgument, match="excluding a voting region"):
             await configure(world.sites[0], regions=["eu"])
 
         etag = (await eu.call("PUT", "/bkt/seen", b"1")).headers["etag"]
@@ -104,16 +104,16 @@ async def test_a_majority_serves_while_a_holder_is_lost_and_a_minority_refuses(w
             refused(await us.call(method, path), 503, "needs 2 of 3 regions")
         assert (await us.call("GET", "/bkt/k", b"", LOCAL)).body == (await eu.call("GET", "/bkt/k")).body == b"old"
         assert (await eu.call("DELETE", "/bkt/gone")).status == 204
-        refused(await eu.call("PUT", "/bkt/k", b"new"), 503, "no second region took the bytes")
-        with pytest.raises(Unavailable, match="needs every region"):
+        refused(await eu.call("PUT", "/bkt/k", b"new"), 503, "no second region stored the data")
+        with pytest.raises(Unavailable, match="requires every region"):
             await configure(first, consistency="local")
 
         await declare(first, "us", RegionState.FENCED)
         assert (await eu.call("PUT", "/bkt/k", b"new")).status == 200
-        with pytest.raises(SafetyRefused, match="in one region only"):
+        with pytest.raises(SafetyRefused, match="in only one region"):
             await configure(first, survive_region=True)
         without(world, "eu")
-        refused(await us.call("GET", "/bkt/k"), 503, "have not come to this region")
+        refused(await us.call("GET", "/bkt/k"), 503, "has not reached this region")
         assert (await us.call("GET", "/bkt/gone")).status == 404
 
         await declare(world.sites[1], "eu", RegionState.REMOVED)
@@ -129,7 +129,7 @@ async def test_a_pact_waits_for_earlier_writes_and_shards_refuse_who_has_not_hea
     await us.put("k", b"earlier")
     with monkeypatch.context() as hurried:
         hurried.setattr(bucket_regions, "SWITCH_SECONDS", 0)
-        assert "us: it has 1 changes to send" in (await configure(eu, consistency="strong")).strong.waits_for
+        assert "us: it has 1 changes to replicate" in (await configure(eu, consistency="strong")).strong.waits_for
     with pytest.raises(Unavailable, match="turned on or off"):
         await eu.put("k", b"too early")
     lose(world, type(None))

@@ -209,4 +209,4 @@ async def test_key_whose_bytes_are_away_fails_only_the_page_that_names_it(world:
             for query in ("max-keys=1", "delimiter=%2F", f"delimiter=%2F&{marker}=d%2F"):
                 assert (await us.call("GET", path + query)).status == 200
             for query in ("max-keys=2", "prefix=d"):
-                refused(await us.call("GET", path + query), 503, "have not come to this region")
+                refused(await us.call("GET", path + query), 503, "has not reached this region")

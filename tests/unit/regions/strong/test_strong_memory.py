@@ -45,8 +45,8 @@ async def test_a_restarted_voter_waits_for_a_lost_one_until_an_operator_names_th
     restart(ap)
     async with doors(world) as (here, *_):
         refused(await here.call("GET", "/bkt/k", b"", {}), 503, "dwctl geo bucket bkt")
-    assert "ap: the region has started anew" in (await configure(eu)).strong.absent
-    with pytest.raises(InvalidArgument, match="name a voter"):
+    assert "ap: the region has restarted" in (await configure(eu)).strong.absent
+    with pytest.raises(InvalidArgument, match="specify a voter"):
         await configure(eu, relearn_without=["mars"])
     (pact,) = eu.parts.strong._quorums.federation().charter.pacts
     request = AskMemory(bucket=BUCKET, era=pact.era, without=(us.region.number,))

@@ -1,4 +1,4 @@
-"""A holder of a strong bucket is started on old disks."""
+"""A holder of a strong bucket is started with outdated disks."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def test_disks_from_a_moment_before_the_pact_are_noticed(eu: Site, us: Sit
     us.workers.pause("geo.rollback")
     await make_strong(eu)
     restore()
-    with pytest.raises(Unavailable, match="was started on old disks"):
+    with pytest.raises(Unavailable, match="was started with outdated disks"):
         await put(us, "k")
 
 

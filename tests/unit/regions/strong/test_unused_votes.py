@@ -38,7 +38,7 @@ async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, n
     await make_strong(eu)
     with patch.object(UnusedVotes, "_rows", return_value=10**9):
         await put(eu, "new")
-        assert ["bkt remembers 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
+        assert ["bkt tracks 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
 
 
 @in_two_regions
@@ -56,7 +56,10 @@ async def test_the_smallest_quota_bounds_deleted_keys(eu: Site, us: Site, net: N
         await eu.meta.control(command, deadline=eu.soon())
         with patch.object(UnusedVotes, "_rows", return_value=limit - 1):
             await put(eu, f"below {step}")
-        with patch.object(UnusedVotes, "_rows", return_value=limit), pytest.raises(PermissionDenied, match="no new"):
+        with (
+            patch.object(UnusedVotes, "_rows", return_value=limit),
+            pytest.raises(PermissionDenied, match="rejects new keys"),
+        ):
             await put(eu, "new")
 
 
@@ -69,8 +72,8 @@ async def test_deleted_keys_are_counted_and_bounded_until_the_pact_ends(eu: Site
     await delete(eu, "a", "c")
     with patch("dwd.meta.core.shard.strong.commands.COUNTED_VOTES_MAX", 2):
         await asyncio.sleep(3 * StrongReconciler.idle_seconds)
-    assert ["bkt remembers 2 deleted keys" in line for line in us.parts.warnings()] == [True]
-    with pytest.raises(PermissionDenied, match="takes no new keys"):
+    assert ["bkt tracks 2 deleted keys" in line for line in us.parts.warnings()] == [True]
+    with pytest.raises(PermissionDenied, match="rejects new keys"):
         await put(us, "new")
     await put(us, "a", "b", "earlier")
     await delete(us, "a", "b", "new")

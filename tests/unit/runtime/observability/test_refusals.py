@@ -34,7 +34,7 @@ def test_refusal_is_counted_by_rule_and_door_and_logged_without_the_value() -> N
         noted.note(error(), caller="ann", request="R1")
         noted.note(NotFound("x.y", "something else"), caller="ann")
     assert counted("test", "length") == before + 1
-    assert [line["event"] for line in lines] == ["input refused"]
+    assert [line["event"] for line in lines] == ["input rejected"]
     assert (lines[0]["caller"], lines[0]["field"], lines[0]["rule"]) == ("ann", "user.name", "length")
     assert "my-secret" not in str(lines)
 

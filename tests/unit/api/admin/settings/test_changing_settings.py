@@ -84,7 +84,7 @@ async def test_nothing_changes_when_a_wish_is_refused(desk: Desk) -> None:
         ("s3.domain", "x", {}, "settings.unknown", "dwd.toml"),
         (PERIOD, "nan", {}, "settings.bad_value", "0.01 to 365 days"),
         (PERIOD, "", {}, "settings.bad_value", "0.01 to 365 days"),
-        (EXPOSURE, "5", {"node": "n1"}, "settings.scope", "leave out --node"),
+        (EXPOSURE, "5", {"node": "n1"}, "settings.scope", "omit --node"),
         (TIER, "smb", {"bucket": "photos"}, "settings.scope", "bucket set-profile"),
         (PACE, "auto", {"node": "n1", "bucket": "photos"}, "settings.scopes", "only one"),
         (PACE, "auto", {"node": "n9"}, "node.not_found", "node list"),
@@ -94,7 +94,7 @@ async def test_nothing_changes_when_a_wish_is_refused(desk: Desk) -> None:
         ("blocks.default_profile", "rs-16-4", {}, "blocks.too_few_devices", "add devices"),
         ("storage_class.GLACIER", "depot-0123456789abcdef", {}, "settings.no_such_depot", "--remote"),
         ("geo.bandwidth", "1MB/s", {}, "settings.ineffective", "region"),
-        ("version_max", "3", {}, "settings.ineffective", "or more"),
+        ("version_max", "3", {}, "settings.ineffective", "or higher"),
     ]
     for name, value, scope, code, hint in refusals:
         request = wishing(name, value, **scope)
@@ -112,8 +112,8 @@ async def test_plan_of_a_tier_tells_all_that_follows_and_changes_nothing(desk: D
     assert {(TIER, "smb", "high-stakes", "cluster"), (PERIOD, "7", "1", "tier")} <= set(moves(plan))
     stored = [note for note in plan.notes if note.startswith("New objects")]
     assert [note.split(" (")[0] for note in stored] == [
-        "New objects in logs are stored as rs-6-3",
-        "New objects in new buckets are stored as rs-6-3",
+        "New objects in logs will be stored as rs-6-3",
+        "New objects in new buckets will be stored as rs-6-3",
     ]
     assert await desk.get(TIER) == ("smb", "default")
 
@@ -165,7 +165,7 @@ async def test_rollback_leaves_a_framework_of_compliance_enabled(desk: Desk) -> 
     await desk.context.meta.control(enabling, deadline=desk.context.deadline())
     done = await desk.roll_back(0)
     assert [name for name, *_ in moves(done)] == [PACE]
-    assert "only `dwctl compliance` changes it" in done.notes[0]
+    assert "only `dwctl compliance` can change it" in done.notes[0]
 
 
 async def test_rollback_is_judged_like_any_change(desk: Desk) -> None:
