@@ -238,7 +238,7 @@ def _read(path: Path, *, private: bool = False) -> bytes:
     if mode & 0o077 and (private or b"PRIVATE KEY-----" in content):
         raise PermissionDenied(
             "context.key_readable",
-            f"{path} is readable by other users (mode {mode & 511:o}), who could use it to act as this operator",
+            f"{path} is readable by other users (mode {mode & 0o777:o}), who could use it to act as this operator",
             hint=f"run chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
         )
     return content

@@ -87,7 +87,7 @@ def _topics() -> dict[str, str]:
 
 
 def _pages() -> list[str]:
-    patterns = ("how-to/*.md", "*.md", "design/*.md", "adr/*.md")
+    patterns = ("how-to/*.md", "*.md", "design/*.md", "schemas/*.md", "adr/*.md")
     return [path.relative_to(FOLDER).as_posix() for one in patterns for path in sorted(FOLDER.glob(one))]
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.escaping import visible
 from dwd.base.frozen import frozen
+from dwd.base.step_titles import step_title
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
 
@@ -51,7 +52,7 @@ def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
     yield from map(visible, plan.lines)
     yield from plan.estimates
     yield from (f"warning: {line}" for line in plan.warnings)
-    yield "steps: " + ", ".join(plan.steps)
+    yield "steps: " + ", ".join(map(step_title, plan.steps))
 
 
 def agreed_to(plan: jobs_pb2.JobPlanInfo) -> Agreed:

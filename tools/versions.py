@@ -62,7 +62,7 @@ def reference() -> str:
         *_migrations(),
         "## Formats\n",
         "A binary reads these versions. Until an upgrade is finalized, it writes what the earlier series can read.\n",
-        _table(("format", "where", "newest version"), ((one.name, one.place, one.version) for one in FORMATS)),
+        _table(("format", "where", "newest version"), ((f"`{one.name}`", one.place, one.version) for one in FORMATS)),
         *_gates(),
     )
     return "\n".join(parts)

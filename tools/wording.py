@@ -49,7 +49,7 @@ _PAGES = ("*.md", "docs/**/*.md", "deploy/dwd.toml", "dwd/**/*.html", "dwd/**/*.
 
 def found(root: Path, within: Iterable[Path] = ()) -> Iterator[str]:
     """Yields each private word as "path:line: advice"."""
-    folders = [one.resolve() for one in within] or [root]
+    folders = [one.resolve(strict=True) for one in within] or [root]
     for pattern in ("dwd/**/*.py", "dwctl/**/*.py", *_PAGES):
         for path in sorted(root.glob(pattern)):
             if any(map(path.is_relative_to, folders)) and _PRIVATE.search((text := path.read_text()).replace("`", "")):

@@ -681,7 +681,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: '{{ $labels.node }} is rejecting audited requests because the audit log is low on space'
+      summary: '{{ $labels.node }} rejects audited requests: the audit log is low on space'
       description: The audit log is near or at `audit.quota`, or the free space on a data disk is close to the metadata reserve. Audited buckets first reject anonymous and presigned requests, and then all requests. Other buckets are not affected.
       command: dwctl audit status
       runbook: docs/how-to/audit-log.md#repair-the-audit-log

@@ -26,7 +26,7 @@ def run(load: Load, words: Sequence[str]) -> int:
     """Returns the exit code. Raises InvalidArgument for a line that is not understood."""
     if words[:1] == ["help"]:
         if words[1:] and not words[1].startswith("-") and words[1] not in below(tree.declared(load(HELP[0]))):
-            _print_topic("-".join(words[1:]))
+            _print_topic("-".join(word for word in words[1:] if word not in HELP))
             return Exit.DONE
         words = [*words[1:], HELP[0]]
     words = tree.spelled_out(words)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.output import Output
 from dwd.base.frozen import frozen
+from dwd.base.step_titles import step_title
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ def step_of(job: jobs_pb2.JobInfo) -> str:
     if job.state in {"queued", "paused"} or job.over:
         return job.state
     number = min(job.step + 1, len(job.steps))
-    return f"{job.step_name} ({number}/{len(job.steps)})" if len(job.steps) > 1 else job.step_name
+    return step_title(job.step_name) + (f" ({number}/{len(job.steps)})" if len(job.steps) > 1 else "")
 
 
 def counts_of(job: jobs_pb2.JobInfo) -> str:

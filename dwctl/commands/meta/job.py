@@ -12,6 +12,7 @@ from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
 from dwctl.views.job_display import counts_of, step_of
 from dwd.base.errors import InvalidArgument
+from dwd.base.step_titles import step_title
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -114,8 +115,8 @@ def lines(job: jobs_pb2.JobInfo) -> list[str]:
 def mark(job: jobs_pb2.JobInfo, at: int) -> str:
     """A step and whether it is done."""
     if job.state == "done" or at < job.step:
-        return f"{job.steps[at]} (done)"
-    return f"{job.steps[at]} (current)" if at == job.step and not job.over else job.steps[at]
+        return f"{step_title(job.steps[at])} (done)"
+    return step_title(job.steps[at]) + (" (current)" if at == job.step and not job.over else "")
 
 
 @app.command(epilog="Example: dwctl job watch j142")

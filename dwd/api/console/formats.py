@@ -13,6 +13,7 @@ from dwd.api.console.options import ROOT
 from dwd.base.escaping import visible, visible_lines
 from dwd.base.failovers import partition_in_words
 from dwd.base.manual import help_command
+from dwd.base.step_titles import step_title
 from dwd.base.units import (
     counted,
     first_few,
@@ -123,6 +124,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "optional": optional,
     "percent": percent,
     "prose": prose,
+    "step_title": step_title,
     "partition_in_words": partition_in_words,
     "help_command": help_command,
     "sentence": sentence,

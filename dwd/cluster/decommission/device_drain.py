@@ -53,7 +53,7 @@ class DeviceDrainKind:
             warnings += (f"blocks with more than {len(takers)} copies cannot move until you add a device",)
         name = named(topology, row)
         return JobPlan(
-            steps=("stop placing new data", "move data"),
+            steps=("stop giving it anything new", "move its data"),
             lines=(
                 (
                     f"{name} stops accepting new data and serves reads until it is empty; its data moves to "
@@ -187,9 +187,7 @@ class DeviceUndrainKind:
             raise Conflict("device.not_draining", f"{name} is not drained")
         if row.state in FINAL_STATES:
             raise Conflict("device.gone", f"{name} is {row.state.name.lower()}")
-        return JobPlan(
-            steps=("reactivate the device",), lines=(f"{name} accepts data again",), details=encode_device(row, name)
-        )
+        return JobPlan(steps=("take it back",), lines=(f"{name} accepts data again",), details=encode_device(row, name))
 
     async def run(self, job: RunningJob) -> None:
         await job.control(SetDeviceDraining(device=decode_device(job.plan)[0], draining=False))

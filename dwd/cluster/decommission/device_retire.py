@@ -45,7 +45,7 @@ class DeviceRetireKind:
                 ),
             )
         return JobPlan(
-            steps=("retire the device",),
+            steps=("retire it",),
             lines=(
                 f"{name} leaves the cluster; its directory can be reused only as a new device, after it is emptied",
             ),

@@ -40,7 +40,7 @@ class DrainKind:
             )
         departure = await self._survey.departure(node, dead=False)
         return JobPlan(
-            steps=("stop placing new data", "move replicas", "move data", "mark as drained"),
+            steps=("stop giving it anything new", "move its replicas", "move its data", "note that it is drained"),
             lines=departure.lines,
             warnings=check_departure(departure, force=force),
             estimates=departure.estimates,
@@ -100,7 +100,7 @@ class UndrainKind:
         if node.standing is NodeStanding.ACTIVE:
             raise Conflict("node.not_draining", f"{node.name} is not drained")
         return JobPlan(
-            steps=("reactivate the node", "add to the layout"),
+            steps=("take it back", "give it places"),
             lines=(f"{node.name} accepts voter replicas and data again",),
             details=encode_details(Details(node=hex_id(node.node), name=node.name)),
         )

@@ -24,7 +24,7 @@ from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
-STEPS = ("release devices", "move replicas", "rebuild data", "remove the node", "remove remaining replicas")
+STEPS = ("give up its devices", "move its replicas", "rebuild its data", "remove it", "forget its replicas")
 
 
 class RemoveKind:

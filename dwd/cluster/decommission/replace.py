@@ -31,12 +31,12 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 STEPS = (
-    "stop placing new data",
-    "update the layout",
-    "move replicas",
-    "move data",
-    "remove the node",
-    "remove remaining replicas",
+    "stop giving it anything new",
+    "give its places away",
+    "move its replicas",
+    "move its data",
+    "remove it",
+    "forget its replicas",
 )
 
 

@@ -45,7 +45,7 @@ RULES = (
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="{node} is rejecting audited requests because the audit log is low on space",
+        summary="{node} rejects audited requests: the audit log is low on space",
         meaning=(
             "The audit log is near or at `audit.quota`, or the free space on a data disk is close to the metadata "
             "reserve."

@@ -250,7 +250,7 @@ def _read(path: Path, *, secret: bool) -> bytes:
             if secret and mode & 0o077:
                 raise PermissionDenied(
                     "identity.permissions",
-                    f"{path} is readable by other users (mode {mode & 511:o})",
+                    f"{path} is readable by other users (mode {mode & 0o777:o})",
                     hint=f"chmod 600 {shell_word(path)}",
                 )
             return os.read(descriptor, FILE_BYTES_MAX)

@@ -34,11 +34,11 @@ from dwd.runtime.concurrency import map_concurrent
 A = TypeVar("A")
 
 STEPS = (
-    "create the new CA",
-    "wait for all nodes to trust it",
-    "wait for operators",
-    "sign with the new CA",
-    "renew node certificates",
+    "make a new authority",
+    "have all nodes trust it",
+    "give operators time",
+    "sign with it",
+    "renew all nodes",
 )
 READ_SECONDS = 10.0
 LOOK_SECONDS = 1.0
@@ -261,7 +261,7 @@ class DropAuthorityKind:
                 hint="bring them back or remove them first; otherwise they would be locked out",
             )
         return JobPlan(
-            steps=("check that no node uses the CA", "drop the CA"),
+            steps=("see that no node needs it", "drop it"),
             lines=(
                 f"CA {name} will no longer be trusted",
                 "all its certificates, including operator certificates, will be rejected",

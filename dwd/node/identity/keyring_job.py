@@ -29,7 +29,7 @@ from dwd.net.pki.rewrap import Rewrapper
 
 A = TypeVar("A")
 
-STEPS = ("create the new key", "rewrap keys", "retire the old key")
+STEPS = ("make the new key", "wrap keys anew", "retire the old key")  # stored text
 READ_SECONDS = 10.0
 PAGE = 500
 WAIT_SECONDS = 0.2

@@ -89,6 +89,7 @@ class CertificateWorker:
             return Progress.IDLE
         try:
             if self._is_superseded(topology.cluster.authority_certificate):
+                self._own.failing = "this node's copy of the control group is out of date"
                 return Progress.THROTTLED
             await self._trust(topology)
             if self._is_due(topology.cluster.authority_certificate):

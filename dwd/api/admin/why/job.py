@@ -7,6 +7,7 @@ from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.step_titles import step_title
 from dwd.base.units import format_duration
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.lookup import node_name
@@ -34,7 +35,8 @@ def about(context: AdminContext, names: set[str], *, arguments: set[str] | None 
 def reason_of(row: JobRow) -> Reason:
     """Says what a live job waits for, as a reason of the thing that it concerns."""
     name = job_name(row.job)
-    what = "an operator to resume it" if row.state is JobState.PAUSED else row.blocker or f"step {row.step_name}"
+    running = row.blocker or f"step {step_title(row.step_name)}"
+    what = "an operator to resume it" if row.state is JobState.PAUSED else running
     return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
 
 
@@ -42,7 +44,7 @@ def _status(context: AdminContext, row: JobRow) -> str:
     text = f"{row.kind} is {row.state.name.lower()}"
     if row.over:
         return f"{text}: {row.error}" if row.error else text
-    text += f" at step {row.step_name}"
+    text += f" at step {step_title(row.step_name)}"
     if row.total:
         text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
     if row.runner:
@@ -71,7 +73,7 @@ def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> l
     if row.lease_until < _now_ms(context) or not snapshot.is_up(runner):
         went = f"the job, whose node {runner} stopped responding,"
         return [Reason(about=went, waits_for="another node to take over, which takes a few seconds")]
-    return [Reason(about=f"step {row.step_name}", waits_for=row.blocker)] if row.blocker else []
+    return [Reason(about=f"step {step_title(row.step_name)}", waits_for=row.blocker)] if row.blocker else []
 
 
 def _now_ms(context: AdminContext) -> int:

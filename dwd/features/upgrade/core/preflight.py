@@ -294,7 +294,7 @@ def _step(source: Release, target: Release, finalized: Series, follows: str) -> 
         return failed(Check.VERSIONS, [fault], "finish the previous upgrade with `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
-    hint = f"upgrade to {between} first and finalize it, or see `dwctl help upgrade-by-hand`"
+    hint = f"upgrade to {between} and finalize first, or stop the whole cluster (`dwctl help upgrade-by-hand`)"
     return failed(Check.VERSIONS, [fault], hint)
 
 
