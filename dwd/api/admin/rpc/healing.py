@@ -250,7 +250,7 @@ def _alarm(context: AdminContext, total: pb.HealStatusReply) -> None:
     if total.violated:
         total.alarms.append(
             f"{total.exposed} blocks are one failure away from being unreadable, the oldest for "
-            f"{age_ms // 60000} min (objective: {total.objective_minutes} min)"
+            f"{age_ms // 60_000} min (objective: {total.objective_minutes} min)"
         )
     total.alarms.extend(f"node {node.name or node.id} is not responding" for node in total.nodes if node.state != "up")
     if total.unknown_shards:
