@@ -12,9 +12,10 @@ from pathlib import Path
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Error, Page, expect, sync_playwright
 
-SIZES = {"phone": (360, 740), "laptop": (1440, 900), "4k": (3840, 2160)}
+SIZES = {"phone": (360, 740), "laptop": (1280, 800), "wide": (1440, 900), "desktop": (1920, 1080), "4k": (3840, 2160)}
 WAIT_MS = 60_000
 RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
+EDGES = Path(__file__).with_name("edges.js").read_text()
 PICTURES = os.environ.get("CONSOLE_PICTURES", "")
 """The directory that gets a screenshot of every page that is examined."""
 
@@ -63,14 +64,15 @@ def wait_live(tab: Page) -> None:
 
 
 def examine(tab: Page, name: str) -> list[str]:
-    """Returns what is wrong with the page at three sizes. axe looks at the phone in dark and the laptop in light."""
+    """Returns what is wrong with the page at every size. axe checks the phone in dark and the laptop in light."""
     found = []
     for size, (width, height) in SIZES.items():
-        theme = "light" if size == "laptop" else "dark"
+        theme = "dark" if size in {"phone", "4k"} else "light"
         show(tab, width, height, theme)
         if (beyond := tab.evaluate("document.documentElement.scrollWidth - innerWidth")) > 0:
             found.append(f"{name}, {size}: it is {beyond} pixels wider than the window")
-        if size != "4k":
+        found += [f"{name}, {size}: {fault}" for fault in tab.evaluate(EDGES, size == "phone")]
+        if size in {"phone", "laptop"}:
             found += [f"{name}, {size}, {theme}: {violation}" for violation in violations(tab)]
         if PICTURES:
             picture(tab, Path(PICTURES) / f"{re.sub(r'[^a-zA-Z0-9]+', '-', name).strip('-')[:60]}.{size}.png")

@@ -182,6 +182,14 @@ class TestWhileNodeIsDead:
         assert "One more node Cluster stops" in visitor.get("/ui/topology").text
         assert visitor.get("/ui/slos/reports/this?format=pdf").body.startswith(b"%PDF")
 
+    def test_placement_of_an_object_is_sound(self, wounded) -> None:
+        window, _, _ = wounded
+        window.complaints.clear()
+        window.tab.goto("/ui/placement?bucket=photos&key=2026/lisbon.jpg")
+        wait_live(window.tab)
+        expect(window.tab.locator(".fragment.bad").first).to_be_visible()
+        assert examine(window.tab, "placement of an object") + window.complaints == []
+
     @pytest.mark.parametrize("path", [page.path for page in all_pages() if page.path not in ELSEWHERE])
     def test_page_is_sound(self, wounded, path: str) -> None:
         window, _, addresses = wounded

@@ -96,7 +96,8 @@ def test_version_is_restored_and_shared(window: Window, world: Federation) -> No
     expect(tab.locator("#part-versions tbody tr")).to_have_count(3)
     tab.get_by_role("button", name="Create link").click()
     expect(tab.locator("#shared")).to_contain_text("The link is valid until")
-    assert window.context.request.get(tab.locator("#shared code").inner_text()).body() == b"the good one"
+    expect(tab.locator("#shared p code")).to_contain_text("dwctl object unshare")
+    assert window.context.request.get(tab.locator("#shared .command code").inner_text()).body() == b"the good one"
     assert flaws(tab, "object") + window.complaints == []
 
 
@@ -120,7 +121,7 @@ def test_partition_is_shown_and_its_conflicts_are_resolved(window: Window, world
         tab.get_by_role("link", name="Download").last.click()
     assert b"coffee" in Path(saving.value.path()).read_bytes()
     assert "all regions" in confirm(tab, "Keep conflicting version")
-    expect(tab.locator("#toasts")).to_contain_text("kept loser")
+    expect(tab.locator("#toasts")).to_contain_text("kept the conflicting version")
     world.arrives("us", "shop", "carts/4711.json", CART.format("coffee").encode())
     assert problems + window.complaints == []
     tab.get_by_role("link", name="carts/<i>4712.json").click()

@@ -81,7 +81,7 @@ PAGES = (
     ),
     Page(
         path=f"{ROOT}/slos/{{objective}}",
-        title="Objective {objective}",
+        title="SLO: {objective}",
         template="slo.html",
         query=("month", "span"),
         load=_page,

@@ -14,6 +14,12 @@ from dwd.api.s3.exchange import Reply
 DECISIONS = 10
 LINES_MAX = 60
 """So many lines of each side are compared: that takes quadratic time."""
+_KEPT = {
+    "current": "the current version",
+    "loser": "the conflicting version",
+    "both": "both versions",
+    "merged": "the merged version",
+}
 
 
 async def _inbox(view: View) -> Values:
@@ -57,7 +63,8 @@ def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
 async def _resolve(view: View, form: Arguments) -> Done:
     done = await view.call("Conflicts/ResolveConflict", **_named(view), seen=form["seen"], keep=form["keep"])
     also = f" The conflicting version is now {done.new_key}." if done.new_key else ""
-    return Done(message=f"Resolved: kept {done.kept}.{also}", go_to=url("conflicts", bucket=view.arguments["bucket"]))
+    message = f"Resolved: kept {_KEPT.get(done.kept, done.kept)}.{also}"
+    return Done(message=message, go_to=url("conflicts", bucket=view.arguments["bucket"]))
 
 
 async def _side(transfer: Transfer) -> Reply:

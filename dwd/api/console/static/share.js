@@ -9,7 +9,8 @@ document.getElementById("share")?.addEventListener("submit", async (event) => {
     if (!answer.ok) return dwd.toast(message, true);
     const shared = document.getElementById("shared");
     shared.querySelector("code").textContent = shared.querySelector("button").dataset.copy = url;
-    shared.querySelector("p").textContent = note;
+    const asCode = (text) => Object.assign(document.createElement("code"), { textContent: text });
+    shared.querySelector("p").replaceChildren(...note.split("`").map((text, at) => (at % 2 ? asCode(text) : text)));
     shared.hidden = false;
   } catch {
     dwd.toast("This node did not respond.", true);
