@@ -139,7 +139,7 @@ def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path 
         f"  this node       {hex_id(made.node)} ({node_name})\n"
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {made.access_key.id}  (secret in {folder / 's3.json'})\n"
-        f"next: dwd run{named}; then dwctl context use {shell_word(folder)}; dwctl node join-token"
+        f"next: dwd run{named} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
     )
 
 
@@ -171,7 +171,7 @@ def join(
         json.dumps(facts)
         if as_json
         else f"this is now node {facts['node_id']} ({identity.node_name}) of cluster {identity.cluster_id}\n"
-        f"next: dwd run{named}"
+        f"next: dwd run{named} (or start the dwd service)"
     )
 
 

@@ -181,7 +181,7 @@ def test_top_wakes_no_shard_and_outlives_its_node(
         cluster.act("resume", "n1")
         screen.shows("3/3 nodes")
         cluster.act("kill", "n2")
-        screen.shows("^ n2 +down", "n2 stopped answering")
+        screen.shows("^ n2 +down", "n2 stopped responding")
         screen.press("\x03")
         assert screen.ended() == 130
         assert "\x1b[?1049l" in screen.sent[-40:]

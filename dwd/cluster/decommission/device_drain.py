@@ -161,6 +161,9 @@ class DeviceDrainKind:
         left = await remaining(self._survey, device)
         if left.blocks:
             raise Unavailable("device.not_empty", f"{left.blocks} new blocks were stored on {name} during the drain")
+        if (row := await row_now(self._survey, device)) and row.state in FINAL_STATES:
+            job.conclude(f"{name} became {row.state.name.lower()} during the drain; no block depends on it any more")
+            return
         job.conclude(f"{name} is empty and can be retired: `dwctl device retire {device:016x}`")
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -93,7 +93,7 @@ class DeviceRetireKind:
         """Tells the operator what to do with the disk, and with a node that has no other."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
-        reuse = "remove its directory from `[[device]]` in the node's settings, or empty it to rejoin as a new device"
+        reuse = "mount an empty disk at its path and restart the node, or remove it from `[[device]]` in dwd.toml"
         others = row is not None and any(
             other.node == row.node and other.state not in FINAL_STATES for other in topology.devices
         )

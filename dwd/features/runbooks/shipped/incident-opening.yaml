@@ -26,7 +26,7 @@ steps:
   - id: severity
     title: Set the severity
     if: params.severity == ''
-    ask: How severe is ${{ params.title }}?
+    ask: How severe is the incident "${{ params.title }}"?
     choices: [low, high, critical]
   - id: tell
     title: Notify the team

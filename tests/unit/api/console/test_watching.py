@@ -74,6 +74,9 @@ async def test_first_step_is_that_of_the_worst_alert_that_nobody_has_taken() -> 
         "Jobs/Explain": jobs_pb2.ExplainReply(reasons=[{"about": "n4", "next": "dwctl why n4"}]),
     }
     assert "Do this first dwctl why n3" in await shown(overview.PAGES[0], "attention", answers)
+    answers["Admin/ClusterStatus"] = admin_pb2.ClusterStatusReply(health="unavailable")
+    text = await shown(overview.PAGES[0], "attention", answers)
+    assert ("Do this first dwctl why n4" in text, text.count("Do this first")) == (True, 1), "the alerts may be stale"
     del answers["Alerts/ListAlerts"]
     assert "Do this first dwctl why n4" in await shown(overview.PAGES[0], "attention", answers)
     answers["Admin/ClusterStatus"] = admin_pb2.ClusterStatusReply(health="healthy")

@@ -141,6 +141,18 @@ def test_a_drain_says_what_is_in_its_way_when_nothing_moves_and_is_not_done_befo
     on_cluster(body)
 
 
+def test_a_drain_does_not_advise_retiring_a_device_that_was_lost_meanwhile() -> None:
+    async def body(cluster: JobCluster, world: DeviceWorld) -> None:
+        world.stuck = True
+        job = await start(cluster, "device.drain", device=named(4))
+        await until(cluster, job, "dwctl heal status")
+        world.lose(4)
+        world.stuck = False
+        assert "became lost during the drain" in (await cluster.over(job)).result
+
+    on_cluster(body)
+
+
 def test_a_drain_ends_when_an_operator_applies_a_layout_with_the_device_before_its_own() -> None:
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         world.leave_layouts_to_operators()
