@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from dwctl.cmdline import tree, values
-from dwctl.cmdline.dispatch import HELP, Load
-from dwd.base.help_pages import below, choices, summary
+from dwctl.cmdline.dispatch import Load
+from dwd.base.help_pages import HELP, below, choices, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 """Only such words are offered: shells insert what they are given without quoting it."""

@@ -23,7 +23,8 @@ from dwd.meta.core.control.rows import ClusterRow
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import decrypt_authority
-from dwd.net.pki.credentials import Credential, certificate_pem, load_certificate, request_certificate
+from dwd.net.pki.credentials import Credential, certificate_pem, request_certificate
+from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import Alarm, alarm_of, is_due, life_of
 from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
 from dwd.node.context import NodeContext
