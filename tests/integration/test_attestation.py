@@ -82,7 +82,9 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
         0
     ]
     assert ask(own, "incident", "open", "--alert", alert["id"])["began_unix_ms"] == alert["since_unix_ms"]
-    assert any(f"Alert {alert['id']} fires" in one["text"] for one in ask(own, "incident", "show", "i1")["timeline"])
+    assert any(
+        f"Alert {alert['id']} is firing" in one["text"] for one in ask(own, "incident", "show", "i1")["timeline"]
+    )
     ask(own, "compliance", "review", "attest", "--all")
     course = reaches("enforced")["course"]
     assert (course["state"], course["violations"]) == ("violated", 1)
