@@ -318,7 +318,7 @@ def main(command: typer.Typer = app) -> None:
     their kind.
     """
     # Both are read when grpc is imported. Its core else prints beside the log, and passes what it receives through two
-    # threads more: a frame that comes and an answer cost 240 us of processor then, 165 us so (docs/design).
+    # threads more: a frame that comes and an answer cost 240 us of processor then, 165 us so.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata

@@ -16,8 +16,10 @@ from typing import Any, cast
 import uvloop
 
 from dwd.base.errors import NotFound
-from dwd.base.ids import GroupId, NodeId, parse_hex_id
+from dwd.base.ids import GroupId, NodeId, ShardEpoch, parse_hex_id
+from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.local import LocalGroups
@@ -46,6 +48,7 @@ class _Nowhere:
     def __init__(self, nodes: dict[NodeId, str]) -> None:
         self._addresses = nodes
         self.nodes = tuple(_Node(node) for node in nodes)
+        self.shard_map = ShardMap(epoch=ShardEpoch(1), ranges=initial_shards(1))
 
     def serves(self, group: GroupId) -> bool:  # noqa: ARG002 - a port
         return False

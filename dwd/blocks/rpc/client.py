@@ -3,7 +3,7 @@
 What clients wait for and background work (repair, verifying, deleting) have streams and budgets of their own: neither
 stands in the other's queue, and a message never carries both. A large payload on the stream of the small ones would
 hold up everything behind it; a call of its own, large or small, costs each side about a millisecond more than a message
-on a stream (docs/performance.md). A broken stream fails what waits on it (`Unavailable`: every request here may
+on a stream. A broken stream fails what waits on it (`Unavailable`: every request here may
 be sent again) and the next request opens a new one. If the stream ended because the route to its node changed, its
 requests are sent again here: a change of all routes at once must not look like the loss of all devices.
 """

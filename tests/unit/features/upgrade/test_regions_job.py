@@ -285,7 +285,7 @@ async def test_region_is_upgraded_in_place_only_by_force_when_the_other_is_down(
     eu, us = two
     eu.world.wires.cut("eu", "us")
     await eu.sees(Partition.SPLIT)
-    with pytest.raises(SafetyRefused, match="us is unreachable"):
+    with pytest.raises(SafetyRefused, match="us does not answer"):
         await eu.start(force=True)
     with pytest.raises(SafetyRefused, match="no other region can serve"):
         await eu.start(regions="eu")
