@@ -92,7 +92,11 @@ def test_follow_says_what_it_cannot_show(dwctl: Dwctl, node: Node, monkeypatch: 
     answer_in_turn(node, monkeypatch, page(2, newest=2), stale, stale, page(7, oldest=7, newest=7), KeyboardInterrupt())
     ran = dwctl("events", "-f", "--limit", "0")
     assert ran.out == f"e7  {WHEN}  text 7\n"
-    assert ran.err.splitlines()[:3] == [events.STALE, "events before e7 were pruned before they could be shown", "up to date again"]
+    assert ran.err.splitlines()[:3] == [
+        events.STALE,
+        "events before e7 were pruned before they could be shown",
+        "up to date again",
+    ]
 
 
 def test_one_event_is_shown_with_its_chain(dwctl: Dwctl, node: Node) -> None:

@@ -114,7 +114,10 @@ def test_finding_is_ignored_under_any_name_until_its_last_day() -> None:
     record = osv("GHSA-1", "web-kit", aliases=["CVE-1"])
     assert scanned("1", record, ignores=ignoring("ghsa-1", TODAY)).verdict is ScanOutcome.TOLERATED
     ended = scanned("1", record, ignores=ignoring("CVE-1", TODAY - timedelta(1)))
-    assert (ended.verdict, ended.notes) == ("vulnerable", ("the ignore entry for CVE-1 expired after 2023-11-13, so the finding counts again",))
+    assert (ended.verdict, ended.notes) == (
+        "vulnerable",
+        ("the ignore entry for CVE-1 expired after 2023-11-13, so the finding counts again",),
+    )
     other = scanned("1", record, ignores=ignoring("CVE-1", TODAY, 'package = "other"'))
     assert (other.verdict, other.notes) == ("vulnerable", ("CVE-1 is ignored, but was not found",))
 
