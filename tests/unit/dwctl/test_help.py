@@ -29,7 +29,7 @@ def test_each_command_is_listed_under_one_heading(dwctl: Dwctl) -> None:
 
 @pytest.mark.parametrize(
     "topic",
-    ["replace-a-disk", "replace a disk", "docs/how-to/disks.md#replace-a-disk", "docs/how-to/disks.md#replace-a-disk"],
+    ["replace-a-disk", "replace a disk", "docs/how-to/disks.md#replace-a-disk", "docs/how-to/replace-a-disk.md"],
 )
 def test_task_is_shown_alone_by_its_name_or_by_a_current_or_former_path(dwctl: Dwctl, topic: str) -> None:
     text = dwctl("help", *topic.split()).out
