@@ -71,7 +71,7 @@ def test_a_version_is_skipped_when_the_binary_says_so_whatever_its_number_sugges
     told = NodeInspection(node="n1", fitness=Fitness(series=Series(name="2.0", follows="1.1", version=19)))
     found = preflight.versions(Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told])
     assert (outcome(found), found.text) == ("blocks", "1.0.0 to 2.0.0 skips a version")
-    assert "upgrade to 1.1 first" in found.hint
+    assert "upgrade to 1.1 and finalize first" in found.hint
 
 
 def test_a_node_that_was_switched_by_hand_must_have_its_way_back() -> None:
