@@ -33,6 +33,8 @@ ANSWERS = {
     "(select sum(v / 10) = 100 from (select 1.0 v from generate_series(1, 1000)) x)": "t",
     "(select sum(n * (1 - i / 100.0)) from t)": "1211.8193",
     "ceil((i / 3.0 * 3)::float8)": "7",
+    "round(round(9.95 / 30 * 15, 9), 2)": "4.98",
+    "round(9.95 * 15 / 30, 2)": "4.98",
     "floor(n / 4) * 2.5 || ''": "0.0",
     "('[-0.0, ' || id || ']')::jsonb": "[0.0, 1]",
     "n = '2.501'": "f",
