@@ -148,9 +148,8 @@ class Reader:
         reaches = [(one, *await reach(self.repository, one)) for one in candidates]
         manifest, stamp, holes = max(reaches, key=lambda one: one[1])
         if holes:
-            holes[0].hint = (
-                f"recover the file from a copy, or restore to a time before {_time(stamp)} or to backup {manifest.id}"
-            )
+            earlier = f"a time before {_time(stamp)} or to backup {manifest.id}"
+            holes[0].hint = f"recover the file from a copy, or restore to {earlier}"
             raise holes[0]
         return manifest, stamp
 
