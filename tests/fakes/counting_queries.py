@@ -57,7 +57,7 @@ class CountingQueries:
             self.ended.set()
 
     async def _parts(self, statement: Statement) -> AsyncIterator[Part]:
-        if statement.text == "wait":
+        if statement.text.strip() == "wait":
             await self.go.wait()
             statement = replace(statement, text="rows 1")
         for part in parts_of(statement):

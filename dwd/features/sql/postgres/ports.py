@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import math
 import ssl
 from typing import Protocol
 
 from dwd.base.frozen import frozen
 from dwd.features.sql.ports import Requester
 from dwd.net.middleware.request import Request
+
+
+@frozen
+class Identity:
+    """The holder of a valid key or token."""
+
+    requester: Requester
+    expires_unix_ms: float = math.inf
 
 
 class Accounts(Protocol):
@@ -17,7 +26,7 @@ class Accounts(Protocol):
         """Returns None for a key that is unknown or disabled."""
         ...
 
-    async def requester(self, request: Request, secret: str) -> Requester:
+    async def identify(self, request: Request, secret: str) -> Identity:
         """Returns who has the request's credential now, and names them in the request. Raises Unauthenticated."""
         ...
 

@@ -9,7 +9,6 @@ import asyncio
 import secrets
 import zoneinfo
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import suppress
 from dataclasses import field
 from functools import cache
 
@@ -100,6 +99,7 @@ class SessionHandler:
         self._answered = True
         """The last message was one that is answered with ReadyForQuery."""
         self._steps = 0
+        self._expires_unix_ms = visitor.expires_unix_ms
         self._heard_at = self._queried_at = means.clock.monotonic()
 
     async def serve(self, settings: Mapping[str, str], idle_seconds: float) -> None:
@@ -134,11 +134,7 @@ class SessionHandler:
 
     async def _frame(self, idle_seconds: float) -> Frame:
         while True:
-            if self._doubted:
-                self._doubted = False
-                with suppress(Unavailable):  # each query looks again
-                    await self._requester("")
-                continue
+            await self._require_credential()
             # A pool's pings keep a connection open, but they are no sign of a person.
             ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._context.logoff_seconds())
             if (left := ends_at - self._context.clock.monotonic()) <= 0:
@@ -148,7 +144,7 @@ class SessionHandler:
                 return frame
             if self._leaving and self._answered and not self._runs and not len(self._link.inbox):
                 raise stopping()
-            await self._link.wait(left)
+            await self._link.wait(min(left, self._seconds_until_expiry()))
 
     async def _follow(self, steps: Steps[None]) -> None:
         reply: Part | DwError | None = None
@@ -160,6 +156,7 @@ class SessionHandler:
             reply = None
             await self._count_steps(1)
             if isinstance(step, bytes):
+                await self._require_credential()  # a portal may hold rows of a query that has already ended
                 await self._link.send(step)
             elif isinstance(step, Stop):
                 if step.run in self._runs:
@@ -186,11 +183,26 @@ class SessionHandler:
             await self._runs.pop(run).stop()
         return part
 
+    async def _require_credential(self) -> None:
+        """Checks the key or token again if it has expired or may have changed. Raises a DwError to end the session."""
+        while self._doubted or self._seconds_until_expiry() <= 0:
+            self._doubted = False
+            try:
+                await self._requester("")
+            except Unavailable:  # each query looks again
+                if self._seconds_until_expiry() <= 0:
+                    raise
+
+    def _seconds_until_expiry(self) -> float:
+        return (self._expires_unix_ms - self._context.clock.unix_ms()) / 1_000
+
     async def _requester(self, purpose: str) -> Requester:
         first = self._visitor.request
         request = first.next(first.action, first.effect)
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
-        return await self._context.accounts.requester(request, self._visitor.secret)
+        identity = await self._context.accounts.identify(request, self._visitor.secret)
+        self._expires_unix_ms = identity.expires_unix_ms
+        return identity.requester
 
     async def _count_steps(self, steps: int) -> None:
         self._steps += steps

@@ -32,6 +32,7 @@ class SignedInClient:
 
     request: Request
     secret: str = field(repr=False)
+    expires_unix_ms: float
 
 
 class Authenticator:
@@ -81,7 +82,7 @@ class Authenticator:
         try:
             await self._middleware.screen(request)
             secret, signed = (proof, b"") if isinstance(proof, str) else await self._verify(request.credential, *proof)
-            await self._accounts.requester(request, secret)
+            identity = await self._accounts.identify(request, secret)
         except DwError as error:
             request.fail(error)
             told = self._middleware.masked(request) or error
@@ -95,7 +96,7 @@ class Authenticator:
             pass
         # Only now: the signature would tell a guesser who is locked out that a guess was right.
         await link.send(signed + backend.AUTHENTICATED)
-        return SignedInClient(request=request, secret=secret)
+        return SignedInClient(request=request, secret=secret, expires_unix_ms=identity.expires_unix_ms)
 
     async def _ask_scram(self, link: Link, access_key: str) -> tuple[scram.Exchange, str]:
         """Returns the exchange and the client's last message. Behind a proxy the client sees another certificate."""

@@ -15,7 +15,7 @@ from dwd.base.errors import Unauthenticated
 from dwd.features.context import FeatureContext
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.ports import Requester
-from dwd.features.sql.postgres.ports import PostgresOptions
+from dwd.features.sql.postgres.ports import Identity, PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import SessionContext
 from dwd.features.sql.postgres.sign_in import wrong_password
@@ -43,7 +43,7 @@ class KeysAndTokens:
         found = await self._credentials.find(access_key)
         return None if found is None else found.secret
 
-    async def requester(self, request: Request, secret: str) -> Requester:
+    async def identify(self, request: Request, secret: str) -> Identity:
         facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
         if request.credential.startswith(PREFIX):
             return await self._of_token(request, secret, facts)
@@ -54,7 +54,8 @@ class KeysAndTokens:
                 raise _revoked(request.credential)
 
         request.who, request.role = f"user/{caller.user}", "admin" if caller.admin else "user"
-        return Requester(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
+        requester = Requester(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
+        return Identity(requester=requester)
 
     async def _of_key(self, access_key: str, secret: str) -> Caller:
         found = await self._credentials.find(access_key)
@@ -62,13 +63,14 @@ class KeysAndTokens:
             raise _revoked(access_key)
         return found.caller
 
-    async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Requester:
+    async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Identity:
         try:
             principal = await self._tokens.identify(request.credential, word, facts)
         except Unauthenticated as error:
             raise (wrong_password() if error.code == UNKNOWN_TOKEN else error) from None
         request.who, request.role = principal.who, principal.role.name.lower()
-        return token_requester(principal, request, self._tokens)
+        requester = token_requester(principal, request, self._tokens)
+        return Identity(requester=requester, expires_unix_ms=principal.peer.expires_unix_ms)
 
 
 @asynccontextmanager

@@ -15,7 +15,7 @@ from scramp import ScramClient
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
-from dwd.base.errors import Unauthenticated
+from dwd.base.errors import Unauthenticated, Unavailable
 from dwd.features.intrusion.middleware import GUESSES
 from dwd.features.sql.postgres import sign_in
 from dwd.features.sql.postgres.core import frontend
@@ -24,8 +24,9 @@ from dwd.features.sql.postgres.ports import PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import RUNS_MAX, SessionContext
 from dwd.features.sql.postgres.wiring import KeysAndTokens
-from dwd.meta.core.control.rows import ApiTokenRow, UserRow
+from dwd.meta.core.control.rows import Standing
 from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.net.keys.api_tokens import id_of
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credential
@@ -33,6 +34,7 @@ from dwd.objects.values import Caller
 from tests.fakes.counting_queries import CountingQueries
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.postgres_client import GSS_REQUEST, SSL_REQUEST, bind, execute, message, parse, query, startup, told
+from tests.fakes.rest import MemoryTokens
 
 PATIENCE_SECONDS = 60
 SECRET = "s" * 40
@@ -45,11 +47,6 @@ class Keys:
     async def find(self, access_key: str) -> Credential | None:
         caller = Caller(user=access_key.lower(), access_key=access_key, admin=False)
         return Credential(caller=caller, secret=SECRET) if access_key in self.known else None
-
-
-class NoTokens:
-    async def find(self, token: str, *, fresh: bool) -> tuple[ApiTokenRow | None, UserRow | None]:
-        return None, None
 
 
 class Wire:
@@ -69,6 +66,11 @@ class Wire:
         self.writer.write(data)
         return told(await asyncio.wait_for(self.reader.read(), PATIENCE_SECONDS))
 
+    async def until_ready(self, data: bytes = b"") -> None:
+        self.writer.write(data)
+        while not (await self.ask(b"")).startswith(b"Z"):
+            pass
+
     async def challenge(self, user: str, first: str) -> str:
         await self.ask(startup(user=user, database="dwd"))
         raw = first.encode()
@@ -81,8 +83,7 @@ class Wire:
         client.set_server_final(
             (await self.ask(message(b"p", (final := client.get_client_final()).encode())))[9:].decode()
         )
-        while not (await self.ask(b"")).startswith(b"Z"):
-            pass
+        await self.until_ready()
         return first, final
 
 
@@ -93,7 +94,8 @@ class Door:
         self.middleware.observers.append(self.requests.append)
         self.logoff_seconds, self.port = math.inf, 0
         self.wires: list[Wire] = []
-        accounts = KeysAndTokens(self.keys, NoTokens(), self.clock)
+        self.tokens = MemoryTokens()
+        accounts = KeysAndTokens(self.keys, self.tokens, self.clock)
         means = SessionContext(
             queries=self.queries, accounts=accounts, clock=self.clock, logoff_seconds=lambda: self.logoff_seconds
         )
@@ -106,6 +108,13 @@ class Door:
     async def session(self, user: str = "ANN") -> Wire:
         wire = await self.wire()
         await wire.sign_in(user)
+        return wire
+
+    async def token_session(self, seconds: float) -> Wire:
+        """Signs in with a token that expires after `seconds`."""
+        word, wire = self.tokens.add(expires_unix_ms=self.clock.unix_ms() + int(seconds * 1000)), await self.wire()
+        await wire.ask(startup(user=id_of(word), database="dwd"))
+        await wire.until_ready(message(b"p", word))
         return wire
 
     async def connect(self, **options: Any) -> psycopg.AsyncConnection[Any]:
@@ -351,6 +360,50 @@ async def test_revocation_ends_an_idle_session_and_no_other(door: Door) -> None:
     door.keys.known.remove("ANN")
     door.server.accounts_changed()
     assert (await revoked.last(), told(await other.ask(query("")))) == ("E(28000)", "I")
+
+
+async def test_idle_session_ends_when_its_token_expires(door: Door) -> None:
+    expired, other = await door.token_session(0.05), await door.token_session(600)
+    door.clock.advance(0.05)
+    assert (await expired.last(), told(await other.ask(query("")))) == ("E(28000)", "I")
+
+
+@pytest.mark.parametrize("stale", [False, True])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (query("declare c cursor with hold for rows 9"), query("fetch all from c")),
+        (parse("rows 9") + bind(portal="p") + execute("p", 1) + message(b"S"), execute("p") + message(b"S")),
+    ],
+    ids=["cursor", "portal"],
+)
+async def test_open_result_gives_no_rows_when_the_token_has_expired(
+    door: Door, before: bytes, after: bytes, stale: bool
+) -> None:
+    wire = await door.token_session(600)
+    await wire.until_ready(query("begin"))
+    await wire.until_ready(before)
+    door.clock.advance(600)
+    door.tokens.trouble = Unavailable("meta.control_stale", "the control state is stale") if stale else None
+    answer = await wire.last(after + message(b"X"))
+    assert (answer.startswith("E("), " " in answer) == (True, False), answer
+
+
+@pytest.mark.parametrize("revoked", [False, True])
+@pytest.mark.parametrize("text", ["wait", "copy (wait) to stdout"])
+async def test_running_query_gives_no_rows_when_the_token_is_no_longer_valid(
+    door: Door, text: str, revoked: bool
+) -> None:
+    wire = await door.token_session(600)
+    wire.writer.write(query(text) + message(b"X"))
+    await within(door.queries.begun)
+    if revoked:
+        door.tokens.rows = {name: replace(row, standing=Standing.DISABLED) for name, row in door.tokens.rows.items()}
+        door.server.accounts_changed()
+    else:
+        door.clock.advance(600)
+    door.queries.go.set()
+    assert (await wire.last(), door.queries.ended.is_set()) == ("E(28000)", True)
 
 
 async def test_automatic_logoff_counts_queries_and_not_pings(door: Door) -> None:
