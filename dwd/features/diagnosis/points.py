@@ -1,4 +1,4 @@
-"""Where other features add checks to `dwctl doctor`."""
+"""Where other features add checks and facts to `dwctl doctor`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,12 @@ from typing import TYPE_CHECKING
 from dwd.api.plugins.feature import ExtensionPoint
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dwd.features.context import FeatureContext
     from dwd.features.diagnosis.core.check import FeatureChecks
+    from dwd.features.diagnosis.core.machine import Machine
 
 DOCTOR_CHECKS: ExtensionPoint[FeatureChecks] = ExtensionPoint()
+MACHINE_FACTS: ExtensionPoint[Callable[[FeatureContext, Machine], Machine]] = ExtensionPoint()
+"""Each adds to what a node reports about itself."""

@@ -3,6 +3,7 @@
 from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import LISTENERS, REST_ENDPOINTS
+from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.service.settings import SETTINGS
 from dwd.features.sql.startup import BUILT
@@ -39,6 +40,8 @@ FEATURE = Feature(
     admin_only=("sql.sandbox", "sql.watch"),
     extensions=(
         REST_ENDPOINTS.add("dwd.features.sql.wiring:endpoints"),
+        DOCTOR_CHECKS.add("dwd.features.sql.doctor:CHECKS"),
+        MACHINE_FACTS.add("dwd.features.sql.wiring:add_sandbox", when=lambda context: BUILT in context.components),
         LISTENERS.add(
             "dwd.features.sql.postgres.wiring:serving_postgres", when=lambda context: context.get(Postgres).enabled
         ),

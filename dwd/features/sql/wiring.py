@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -16,10 +17,12 @@ from dwd.api.s3.server import S3Server
 from dwd.base.errors import DwError, NotFound
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.context import FeatureContext, per_node
+from dwd.features.diagnosis.core.machine import Machine
 from dwd.features.intrusion.wiring import intrusion_worker
 from dwd.features.sql.api.servicer import SqlServicer
 from dwd.features.sql.api.views import SqlViewsServicer
 from dwd.features.sql.core.catalogue import Catalogue
+from dwd.features.sql.core.frames import Protection
 from dwd.features.sql.engine.pool import WorkerPool
 from dwd.features.sql.files.object_access import ObjectAccess
 from dwd.features.sql.files.query_files import QueryFiles
@@ -45,6 +48,12 @@ _log = structlog.get_logger("dwd.sql")
 
 def workers(context: FeatureContext) -> tuple[Usage, InjectionReporter]:
     return context.get(Usage), context.get(InjectionReporter)
+
+
+def add_sandbox(context: FeatureContext, machine: Machine) -> Machine:
+    active = context.get(WorkerPool).protections
+    missing = tuple(one.value for one in Protection if one not in active) if active else ()
+    return replace(machine, missing_sql_protections=missing)
 
 
 def sql_servicer(context: FeatureContext) -> SqlServicer:
@@ -102,7 +111,7 @@ def query_service(context: FeatureContext) -> QueryService:
         tasks=context.stack.push_async_exit(tasks),
         clock=clock,
     )
-    context.components.update({BUILT: queries, Usage: usage, InjectionReporter: reporter})
+    context.components.update({BUILT: queries, Usage: usage, InjectionReporter: reporter, WorkerPool: engine})
     for worker in workers(context):
         with suppress(NotFound):  # the node does not run its workers yet
             context.workers.wake(worker.name)

@@ -19,6 +19,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.links import name_of, neighbours, ping, stub_of
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
 from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
+from dwd.features.diagnosis.points import MACHINE_FACTS
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import ChannelKind
@@ -61,6 +62,8 @@ async def _machine(context: FeatureContext) -> bytes:
         name_of(context, node): "" if route.via is None else name_of(context, route.via)
         for node, route in context.routes.detours().items()
     }
+    for add in await MACHINE_FACTS.in_use(context):
+        machine = add(context, machine)
     return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 
 

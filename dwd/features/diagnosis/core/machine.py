@@ -71,3 +71,5 @@ class Machine:
     detours: Mapping[str, str] = field(default_factory=dict)
     """The nodes that it reaches only through another, which is named, or only by small packets."""
     fallbacks: tuple[str, ...] = ()
+    missing_sql_protections: tuple[str, ...] = ()
+    """The parts of the sandbox that its last SQL worker lacked. It is empty until the first query."""

@@ -27,6 +27,7 @@ from dwd.features.diagnosis.core.facts import (
 )
 from dwd.features.diagnosis.core.machine import Disk, Machine, Process
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
 from tests.fakes.doctor import CHECKS, examine
 
@@ -76,6 +77,10 @@ def process(**changes: Any) -> Facts:
 
 def disk(**changes: Any) -> Facts:
     return second("machines", disks=(LOG, replace(DISK, **changes)))
+
+
+def sandbox(*missing: str) -> Facts:
+    return second("machines", missing_sql_protections=missing)
 
 
 def listener(**changes: Any) -> Facts:
@@ -203,6 +208,15 @@ FIRING = [
     ("certificate", "warning", "operator x", certificate("operator", 1)),
     ("certificate", "warning", "s3 listener of n2", listener(**SOON)),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),
+    (
+        "sql-sandbox",
+        "warning",
+        "hides the daemon's files",
+        sandbox(Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK),
+    ),
+    ("sql-sandbox", "warning", "can use the network", sandbox(Protection.NO_NETWORK, Protection.LANDLOCK)),
+    ("sql-sandbox", "advice", "n2: SQL workers lack no-forks, so", sandbox(Protection.NO_FORKS)),
+    ("sql-sandbox", "advice", "lack no-new-privileges", sandbox(Protection.NO_NEW_PRIVILEGES)),
     ("audit-gap", "critical", "has spooled 3 events", second("nodes", audit_waiting=3)),
     ("audit-gap", "warning", "n2: 1 audit event lost", second("nodes", audit_lost=1)),
     ("no-alert-channel", "warning", "no alert channel", sound(alerts=Alerting())),
@@ -260,6 +274,8 @@ QUIET = [
     ("certificate", certificate("node", 1, days=2)),
     ("certificate", certificate("operator", -60)),
     ("plain-http", listener(encrypted=False, loopback=True)),
+    ("sql-sandbox", sandbox("own-user", "empty-root", "no-network")),  # as under dwd.service
+    ("sql-sandbox", sandbox("landlock", "low-priority")),
 ]
 
 

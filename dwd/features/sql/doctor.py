@@ -1,0 +1,38 @@
+"""Checks the sandbox of each node's last SQL worker. It loads no other part of SQL.
+
+Protections overlap, and `dwd.service` never has some of them. So a finding is a risk that no other protection covers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.facts import Facts, Source
+
+_LANDLOCK = "cat /sys/kernel/security/lsm # requires Linux 5.13 and landlock in this list"
+_PRCTL = "uname -rm # requires x86-64 or ARM64, and a kernel and container that allow seccomp and prctl"
+RISKS = (
+    (warning, ("own-user", "empty-root", "landlock"), "nothing hides the daemon's files from them", _LANDLOCK),
+    (warning, ("no-network", "landlock"), "they can use the network", _LANDLOCK),
+    (advice, ("no-new-privileges",), "they can gain privileges", _PRCTL),
+    (advice, ("no-forks",), "they can start processes", _PRCTL),
+)
+"""The severity, the protections that must all be missing, the effect, and the command that helps."""
+
+
+@check(
+    "sql-sandbox",
+    "The sandbox of SQL workers is incomplete",
+    "An attacker who breaks out of DuckDB can do more harm. "
+    "A node that cannot hide its files rejects queries, unless sql.sandbox_required is off.",
+    Source.MACHINES,
+)
+def sql_sandbox(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        for found, protections, effect, command in RISKS:
+            if set(protections) <= set(machine.missing_sql_protections):
+                yield found(machine.node, f"SQL workers lack {', '.join(protections)}, so {effect}", command)
+
+
+CHECKS = FeatureChecks(checks=(sql_sandbox,), after="certificate")
