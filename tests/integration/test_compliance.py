@@ -64,6 +64,9 @@ def test_bucket_refuses_plain_http_and_what_cannot_be_tried_is_not_assessed(clus
             until("it is refused", lambda: "HIPAA, transit.tls" in refusal(lambda: s3.list_objects_v2(Bucket=name)))
         finally:
             cluster.dwctl("compliance", "disable", *scope, "--yes").good()
+        report = cluster.dwctl("compliance", "report", *scope).good().out
+        assert "not an attestation" in report
+        assert not re.search("not fully compared|the stored history", report)
         assert found["access.unique_user"]["state"] == "not assessed"
         assert found["access.logoff"]["state"] == "enforced"
         for endpoint in cluster.document["s3"]["endpoints"]:

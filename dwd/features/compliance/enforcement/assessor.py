@@ -21,7 +21,7 @@ from dwd.base.formats.compliance import Check, CheckFinding, CheckId, NotRefused
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.catalogue import checks_of, violation
-from dwd.features.compliance.enforcement.core.history import CONFIRM_MS, GAP_MS, CheckStatus, ScopeStatus
+from dwd.features.compliance.enforcement.core.history import CONFIRM_MS, GAP_MS, NOT_ENABLED, CheckStatus, ScopeStatus
 from dwd.features.compliance.enforcement.core.switches import place_of
 from dwd.features.compliance.enforcement.floors import unmet
 from dwd.features.compliance.enforcement.guards import switches_of
@@ -37,6 +37,7 @@ RETRY_MS = 300_000
 OUTAGE_MS = 900_000
 """All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
+STATE_CHANGED, SELF_TEST = "compliance:StateChanged", "compliance:SelfTest"
 _SWITCHED_OFF = violation(
     "the framework was disabled by a direct database edit",
     "find out who made the edit, then run `dwctl compliance enable` again",
@@ -83,7 +84,13 @@ class Assessor:
         """Ends the history of a scope that is enabled no more."""
         async with self._lock:
             if old := await self.store.find(scope):
+                now = self._clock.unix_ms()
                 await self.store.write(scope, old, None)
+                self._log_gap(old, now)
+                for one in old.value.current(now):
+                    self._audit.note(
+                        replace(_event(STATE_CHANGED, one, now), before=one.state, after="", detail=NOT_ENABLED)
+                    )
 
     async def _keep(self, scope: Scope, old: Kept[ScopeStatus] | None, found: list[CheckStatus]) -> ScopeStatus:
         now = self._clock.unix_ms()
@@ -93,10 +100,18 @@ class Assessor:
         if old is None or old.value.standings != status.standings or now - old.value.looked_ms >= CONFIRM_MS:
             changed = [one for one in status.standings if _differs(before.get(one.check), one)]
             await self.store.write(scope, old, status, *_events(changed, before))
+            self._log_gap(old, now)
             for one in changed:
                 was = before[one.check].state if one.check in before else ""
-                self._audit.note(replace(_event("compliance:StateChanged", one, now), before=was))
+                self._audit.note(replace(_event(STATE_CHANGED, one, now), before=was))
         return status
+
+    def _log_gap(self, old: Kept[ScopeStatus] | None, now_ms: int) -> None:
+        """Logs the start of the gap after a stale status, because reports compare the history with the audit log."""
+        if old is not None:
+            for was, one in zip(old.value.standings, old.value.current(now_ms), strict=True):
+                if one.state is not was.state:
+                    self._audit.note(replace(_event(STATE_CHANGED, one, old.value.looked_ms + 1), before=was.state))
 
     async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
         for floor in unmet(scope, self._meta.view.topology()):
@@ -116,7 +131,7 @@ class Assessor:
         else:
             tested = replace(_found(check, scope, result), tested_ms=now)
         outcome = Outcome.OK if tested.state is State.ENFORCED else Outcome.FAILED
-        self._audit.note(replace(_event("compliance:SelfTest", tested, now), outcome=outcome))
+        self._audit.note(replace(_event(SELF_TEST, tested, now), outcome=outcome))
         return tested
 
 

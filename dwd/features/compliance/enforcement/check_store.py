@@ -5,6 +5,7 @@
     compliance.search/FRAMEWORK/BUCKET/          the progress of the search for plaintext; removed with the status
 
 Invariants: a status and its history entries change together, and only if the status is unchanged since it was read.
+Hazard: these records are not authenticated. Reports compare the history with the audit log.
 """
 
 from __future__ import annotations
@@ -87,12 +88,17 @@ class CheckStore:
             for check in checks_of(scope.framework)
         )
 
-    async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
-        """Returns, for every check of the framework, spans that cover the period without holes, oldest first."""
-        timelines = await self._timelines(scope, from_ms, to_ms)
+    async def spans(
+        self, scope: Scope, *, from_ms: int, to_ms: int, corrections: Mapping[CheckId, Sequence[Sequence[Entry]]] = {}
+    ) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
+        """Returns, for every check of the framework, spans that cover the period without holes, oldest first.
+
+        `corrections` are further timelines. At each moment, the worst state applies.
+        """
+        timelines = (await self.timelines(scope, from_ms, to_ms)).values()
         found = {}
         for check in checks_of(scope.framework):
-            found[check] = periods_of(check, timelines, from_ms, to_ms)
+            found[check] = periods_of(check, (*timelines, *corrections.get(check, ())), from_ms, to_ms)
             await asyncio.sleep(0)
         return found
 
@@ -107,7 +113,8 @@ class CheckStore:
     async def _bearing_on(self, scope: Scope) -> list[ScopeStatus]:
         return [status for prefix in _prefixes(scope) for status in await self.statuses(prefix)]
 
-    async def _timelines(self, scope: Scope, from_ms: int, to_ms: int) -> list[Sequence[Entry]]:
+    async def timelines(self, scope: Scope, from_ms: int, to_ms: int) -> Mapping[str, Sequence[Entry]]:
+        """Returns the entries that apply in the period, by the folder of their scope."""
         timelines: dict[str, list[Entry]] = defaultdict(list)
         counts, oldest = Counter[str](), dict[str, int]()
         for prefix in _prefixes(scope):
@@ -126,7 +133,7 @@ class CheckStore:
         for status in await self._bearing_on(scope):
             if status.is_stale(self._clock.unix_ms()):
                 timelines[folder_of(status.scope)].append(Entry(at_ms=status.looked_ms + 1, gap=True))
-        return list(timelines.values())
+        return timelines
 
 
 def folder_of(scope: Scope) -> str:

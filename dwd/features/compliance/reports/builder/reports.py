@@ -23,6 +23,7 @@ from dwd.features.audit.retention.exports import export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.switches import place_of
+from dwd.features.compliance.reports.builder.audited_history import audited_history
 from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.controls import Evidence
@@ -51,9 +52,10 @@ async def report(context: FeatureContext, scope: Scope, period: Period, origin: 
     now, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _enabled_late(store, scope, period)):
         now = replace(now, scope=f"{now.scope}; only partly covered: {first_few(late, 20)}")
-    history = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
+    history = await audited_history(context, scope, period)
     samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
-    return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
+    made = await asyncio.to_thread(report_of, now, history.spans, samples, period=period, origin=origin)
+    return replace(made, notice=f"{made.notice} {history.caveat}".rstrip())
 
 
 async def signed_file(context: FeatureContext, made: Report, form: str) -> bytes:

@@ -19,6 +19,7 @@ from dwd.base.units import counted
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance.classification.disposal.certificates import Certificates
 from dwd.features.compliance.enforcement.check_store import CheckStore
+from dwd.features.compliance.reports.builder.audited_history import audited_history
 from dwd.features.compliance.reports.core.incidents import CLOSED
 from dwd.features.compliance.reports.core.report import Period, Sample
 from dwd.features.compliance.reports.core.reviews import Stage
@@ -43,10 +44,12 @@ async def _self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIte
 
 
 async def _check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
-    store = CheckStore(meta=context.meta, clock=context.clock)
+    async def spans(framework: Framework) -> object:
+        return (await audited_history(context, Scope(framework=framework), period)).spans
+
+    sample = Sample(unix_ms=0, text="see the exceptions and the gaps")
     for framework in Framework:
-        spans = partial(store.spans, Scope(framework=framework), from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
-        yield _document(f"{path}{framework}.json", spans, Sample(unix_ms=0, text="see the exceptions and the gaps"))
+        yield _document(f"{path}{framework}.json", partial(spans, framework), sample)
 
 
 async def _settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:

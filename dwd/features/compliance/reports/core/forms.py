@@ -15,7 +15,6 @@ from dwd.base.frozen import frozen
 from dwd.base.reports.sheet import Section, Sheet
 from dwd.base.units import counted, format_time, percent_down, time_left
 from dwd.features.compliance.reports.core.report import (
-    NOTICE,
     CheckResult,
     ControlResult,
     Period,
@@ -51,7 +50,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
     return Sheet(
         title=form.title,
         verdict=_verdict(report),
-        summary=f"{NOTICE} {_MEANING}",
+        summary=f"{report.notice} {_MEANING}",
         sections=(
             _scope(report, signer),
             _summary(report, form),
@@ -188,8 +187,10 @@ def _checks(report: Report) -> Section:
     rows = [(one.check, one.status.state, _check(one)) for one in report.assessment.checks]
     note = (
         "The last self-test may be later than the period. Checks are probed every 30 seconds, and a gap of less than "
-        "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, and "
-        "were not compared with the audit log."
+        "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, which "
+        "is not authenticated. They were compared with the audit log, except as noted on the first page, and "
+        "differences are listed as exceptions. The comparison does not cover the current scope, the last self-test, "
+        "the stored reasons, or when a gap or a period without the framework started."
     )
     return Section("Checks", (25, 14, 61), ("Check", "At the end", "Description and implementation"), rows, note=note)
 

@@ -149,7 +149,7 @@ def test_html_has_every_control_and_the_notice_and_no_markup_of_names(framework:
     page = body_of(report, sheet_of(report, ""), "html", "").decode()
     assert all(f">{one.paragraph}<" in page for one in library().catalogues[framework].controls)
     assert NOTICE in page
-    assert "were not compared with the audit log" in page
+    assert "were compared with the audit log, except" in page
     assert not re.search("<img|<script|\u202e|\x1b", page)
     assert "東京" in page
 

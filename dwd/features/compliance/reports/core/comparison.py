@@ -1,0 +1,84 @@
+"""Compares the stored history of checks, which is not authenticated, with the changes in the audit log.
+
+Invariants: the comparison only makes a state worse. A logged violation that the history lacks is reported as a
+violation, and any other difference as not assessed.
+Hazard: release 1.1 logs neither the start of a gap nor the end of a scope, so the history may have these without an
+event. The `before` of the next event shows whether there was one, but not when it started.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from dwd.base.formats.compliance import CheckId, State
+from dwd.base.frozen import frozen
+from dwd.features.compliance.enforcement.core.history import GAP_MS, NOT_ENABLED, Entry, Mark, StatePeriod, periods_of
+
+DELIVERY_MS = 10_000
+"""The event of a more recent change may still be on its way to the audit log."""
+VIOLATION_MISSING = "the audit log has this violation, but the stored history does not"
+UNCONFIRMED = "the audit log does not confirm the stored history"
+_OFF = ""
+_GOOD = (State.ENFORCED, State.NOT_APPLICABLE)
+
+
+@frozen
+class Change:
+    """An audit event about one check of one scope. An empty state means not enabled. A self-test has no `before`."""
+
+    at_ms: int
+    after: str
+    before: str | None = None
+
+
+def corrections(
+    check: CheckId, entries: Sequence[Entry], changes: Iterable[Change], *, now_ms: int, complete: bool
+) -> list[Entry]:
+    """Returns a timeline for `periods_of` that covers the times in which the history and the log differ.
+
+    Unless the changes are `complete`, the time before the first one is not compared.
+    """
+    stored = periods_of(check, [entries], 0, now_ms)
+    logged = [Change(at_ms=0, after=_OFF)] if complete else []
+    for change in sorted(changes, key=lambda one: one.at_ms):
+        if change.before is not None or not logged or logged[-1].after != change.after:
+            logged.append(change)
+    found: list[Entry] = []
+    for change, following in zip(logged, [*logged[1:], Change(at_ms=now_ms, after=_OFF)], strict=False):
+        violated = change.after == State.VIOLATED
+        state, why = (State.VIOLATED, VIOLATION_MISSING) if violated else (State.NOT_ASSESSED, UNCONFIRMED)
+        for span in _differing(_between(stored, change.at_ms, following.at_ms), change.after, following.before):
+            if span.from_ms < now_ms - DELIVERY_MS:
+                mark = Mark(check=check, state=state, why=why)
+                found += Entry(at_ms=span.from_ms, marks=(mark,)), Entry(at_ms=span.to_ms)
+    return found
+
+
+def _differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
+    """Yields the spans between two events that are better than the events allow."""
+    if len(spans) > 1 and _state(spans[0]) != logged == _state(spans[1]) and spans[0].to_ms - spans[0].from_ms < GAP_MS:
+        spans = spans[1:]  # an entry is later than its event if the clock of a new leader is behind
+    for number, span in enumerate(spans):
+        stored = _state(span)
+        if stored in _GOOD:
+            agrees = stored == logged and (logged_at_end in {None, logged} or _state(spans[-1]) != logged)
+        elif stored == State.NOT_ASSESSED:
+            agrees = logged != State.VIOLATED or (span.gap and number > 0)
+        elif stored == _OFF:
+            agrees = logged in {_OFF, *_GOOD} or (number > 0 and not logged_at_end)
+        else:
+            agrees = True
+        if not agrees:
+            yield span
+
+
+def _between(spans: Sequence[StatePeriod], from_ms: int, to_ms: int) -> list[StatePeriod]:
+    first = bisect_right(spans, from_ms, key=lambda one: one.to_ms)
+    last = bisect_left(spans, to_ms, key=lambda one: one.from_ms) if from_ms < to_ms else first
+    return [replace(one, from_ms=max(one.from_ms, from_ms), to_ms=min(one.to_ms, to_ms)) for one in spans[first:last]]
+
+
+def _state(span: StatePeriod) -> str:
+    return _OFF if span.why == NOT_ENABLED and span.state is State.NOT_ASSESSED else span.state

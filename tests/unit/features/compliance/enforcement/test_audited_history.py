@@ -1,0 +1,172 @@
+"""Reports compare the stored history of checks with the audit log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+
+from dwd.base.formats.audit.events import AuditEvent
+from dwd.base.formats.compliance import CheckId, Scope, State
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.compliance.enforcement.check_store import HISTORY, folder_of
+from dwd.features.compliance.enforcement.core.history import NOT_ENABLED, Entry, Mark
+from dwd.features.compliance.reports.builder import reports
+from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.report import NOTICE, Origin, Period, Report
+from dwd.meta.records import Records, numbered
+from tests.fakes.audit_retention_node import hot_history
+from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.unit.features.compliance.enforcement.conftest import PHI, Clinic
+from tests.unit.features.compliance.enforcement.test_assessor import BROKEN, Told
+
+VIOLATED, UNASSESSED = State.VIOLATED, State.NOT_ASSESSED
+STORED = [(0, 60, UNASSESSED), (120, 180, VIOLATED), (840, 900, UNASSESSED), (960, 1020, UNASSESSED)]
+"""The exceptions of `Past`, in seconds."""
+
+
+class Past:
+    """Enabled at second 60, violated from 120 to 180, a gap from 180 to 780, disabled from 840 to 900 and at 960."""
+
+    def __init__(self, clinic: Clinic) -> None:
+        self.clinic, self.began, self.check = clinic, clinic.clock.unix_ms(), Told()
+        self.assessor, _ = clinic.assessing({CheckId.TLS: self.check})
+        self.entries = Records(HISTORY, Entry, meta=clinic.meta, clock=clinic.clock)
+
+    async def play(self) -> None:
+        await self.clinic.enable()
+        for second in (60, 120, 180, 780, 840, 900, 960):
+            self.clinic.clock.set_unix_ms(self.began + second * 1000)
+            self.check.finding = BROKEN if second == 120 else None
+            await (self.assessor.close if second in {840, 960} else self.assessor.assess)(PHI)
+        self.clinic.clock.advance(60)
+
+    async def edit(self, second: float, state: State | None) -> None:
+        """Replaces or removes an entry, as an edit of the database does."""
+        at_ms = self.began + round(second * 1000)
+        name = folder_of(PHI) + numbered(at_ms)
+        if state is None:
+            assert await self.entries.remove(name)
+        else:
+            await self.entries.put(name, Entry(at_ms=at_ms, marks=(Mark(check=CheckId.TLS, state=state),)))
+
+    def lose(self, is_lost: Callable[[AuditEvent], bool]) -> None:
+        events, self.clinic.trail = self.clinic.trail.acts, MemoryAuditLog(self.clinic.clock)
+        for event in events:
+            if not is_lost(event):
+                self.clinic.trail.note(event)
+
+    def as_of_1_1(self) -> None:
+        """Release 1.1 logs neither the start of a gap nor the end of a scope."""
+        self.lose(lambda event: not event.after or event.detail == "no assessment ran")
+
+    async def report(self, since: int = 0, scope: Scope = PHI) -> Report:
+        clinic, now = self.clinic, self.clinic.clock.unix_ms()
+        context: Any = SimpleNamespace(meta=clinic.meta, clock=clinic.clock, components={})
+        context.components[retention_context] = SimpleNamespace(history=hot_history(clinic.trail))
+        period = Period(from_unix_ms=self.began + since * 1000, to_unix_ms=now)
+        return await reports.report(context, scope, period, Origin(cluster="c", version="1", by="", made_unix_ms=now))
+
+    async def exceptions(self, since: int = 0, scope: Scope = PHI) -> list[tuple[int, int, State]]:
+        (check,) = (one for one in (await self.report(since, scope)).assessment.checks if one.check is CheckId.TLS)
+        return [
+            (self.second(one.period.from_unix_ms), self.second(one.period.to_unix_ms), one.state)
+            for one in check.exceptions
+            if scope.bucket or one.why != NOT_ENABLED
+        ]
+
+    def second(self, unix_ms: int) -> int:
+        return (unix_ms - self.began) // 1000
+
+
+@pytest.fixture
+async def past(clinic: Clinic, monkeypatch: pytest.MonkeyPatch) -> Past:
+    monkeypatch.setattr(reports, "_samples", AsyncMock(return_value=()))
+    made = Past(clinic)
+    await made.play()
+    return made
+
+
+@pytest.mark.parametrize("old", [False, True])
+async def test_history_is_reported_as_stored_when_nobody_edited_it(past: Past, old: bool) -> None:
+    if old:
+        past.as_of_1_1()
+    assert await past.exceptions() == STORED
+    report = await past.report()
+    assert report.notice == NOTICE
+    assert not [lapse for one in report.assessment.checks for lapse in one.exceptions if "audit log" in lapse.why]
+
+
+@pytest.mark.parametrize("state", [None, State.ENFORCED, State.NOT_APPLICABLE, UNASSESSED])
+async def test_violation_is_reported_when_its_entry_was_edited(past: Past, state: State | None) -> None:
+    past.as_of_1_1()
+    await past.edit(120, state)
+    assert (120, 180, VIOLATED) in await past.exceptions()
+    assert (150, 180, VIOLATED) in await past.exceptions(since=150)
+
+
+async def test_violation_is_reported_when_the_history_of_its_bucket_was_deleted(past: Past) -> None:
+    await past.entries.trim(0)
+    assert (120, 180, VIOLATED) in await past.exceptions(scope=Scope(framework=PHI.framework))
+
+
+@pytest.mark.parametrize(
+    ("second", "state", "old", "doubted"),
+    [
+        (30, State.ENFORCED, True, (30, 60)),
+        (180.001, None, False, (180, 780)),
+        (180.001, None, True, (180, 780)),
+        (500, State.ENFORCED, False, (500, 780)),
+        (840, None, True, (780, 900)),
+        (960, None, False, (960, 1020)),
+    ],
+)
+async def test_time_is_not_assessed_when_only_an_edit_calls_it_enforced(
+    past: Past, second: float, state: State | None, old: bool, doubted: tuple[int, int]
+) -> None:
+    if old:
+        past.as_of_1_1()
+    await past.edit(second, state)
+    assert (*doubted, UNASSESSED) in await past.exceptions()
+
+
+async def test_self_test_confirms_a_state_when_the_event_of_its_change_was_lost(past: Past) -> None:
+    await past.assessor.assess(PHI)
+    past.lose(lambda event: event.action == "compliance:StateChanged" and past.second(event.at_ms) == 1020)
+    past.clinic.clock.advance(100)
+    assert await past.exceptions(since=1030) == []
+    past.lose(lambda event: past.second(event.at_ms) == 1020)
+    assert await past.exceptions(since=1030) == [(1030, 1120, UNASSESSED)]
+
+
+async def test_change_is_not_doubted_when_its_event_is_still_on_the_way(past: Past) -> None:
+    await past.assessor.assess(PHI)
+    past.lose(lambda event: past.second(event.at_ms) == 1020)
+    past.clinic.clock.advance(2)
+    assert await past.exceptions() == STORED
+
+
+async def test_change_is_not_doubted_when_the_clock_of_a_new_leader_was_behind(past: Past) -> None:
+    events, past.clinic.trail = past.clinic.trail.acts, MemoryAuditLog()
+    for event in events:
+        past.clinic.trail.note(replace(event, at_ms=event.at_ms - 3_000 * (event.after == VIOLATED)))
+    assert await past.exceptions() == STORED
+
+
+async def test_report_says_so_when_the_audit_log_cannot_be_read(past: Past) -> None:
+    past.clinic.trail.quorum = False
+    report = await past.report()
+    assert "not fully compared with the audit log" in report.notice
+    assert report.notice in sheet_of(report, "").summary
+    assert await past.exceptions() == STORED
+
+
+async def test_old_state_is_not_doubted_when_its_event_has_expired(past: Past, monkeypatch: pytest.MonkeyPatch) -> None:
+    past.lose(lambda event: past.second(event.at_ms) < 800)
+    monkeypatch.setattr("dwd.features.audit.retention.full_log.FullLog.first", AsyncMock(return_value=9))
+    assert await past.exceptions() == STORED
+    assert "at the start of the period" in (await past.report()).notice
