@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -105,6 +106,31 @@ def sentence(text: str) -> str:
     return (text[0].upper() + text[1:] if first.isalpha() else text).removesuffix(".") + "." if text else ""
 
 
+def json_rows(text: str) -> list[tuple[str, str]]:
+    """Returns the names and values of a JSON object, with paths as the names of nested values. Other text has none."""
+    try:
+        document = json.loads(text)
+        return list(_rows((), document)) if document and isinstance(document, dict) else []
+    except (ValueError, RecursionError):
+        return []
+
+
+def _rows(path: tuple[str, ...], value: object) -> Iterator[tuple[str, str]]:
+    if isinstance(value, list) and any(isinstance(one, dict | list) for one in value):
+        value = dict(enumerate(value, 1))
+    if value and isinstance(value, dict):
+        for name, inner in value.items():
+            yield from _rows((*path, str(name).replace("_", " ")), inner)
+    else:
+        yield " / ".join(path), ", ".join(map(_plain, value if value and isinstance(value, list) else [value]))
+
+
+def _plain(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return str(value) if value or value == 0 else "none"
+
+
 def _or_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
     return lambda value: UNKNOWN if value is None else render(value)
 
@@ -117,6 +143,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "duration": _or_unknown(format_duration),
     "fill_tone": fill_tone,
     "first_few": first_few,
+    "json_rows": json_rows,
     "left": _or_unknown(time_left),
     "marked": marked,
     "moment": moment,

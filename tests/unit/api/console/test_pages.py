@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import json
 import re
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
@@ -41,7 +42,7 @@ from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.library import shipped
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, shards_pb2
+from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, jobs_pb2, shards_pb2
 from tests.cli.samples import SampleNode
 from tests.fakes.manual_clock import ManualClock
 
@@ -160,6 +161,32 @@ async def test_buckets_are_listed_when_a_shard_does_not_answer(renderer: Rendere
     text = html.unescape(await shown(renderer, PAGES["/ui/buckets"], Leaderless(SampleNode)))
     assert "/ui/buckets/holidays" in text
     assert "0 B" not in text
+
+
+@pytest.mark.parametrize(
+    ("result", "rows"),
+    [
+        (
+            json.dumps(
+                {"objects": 0, "ok": False, "lost_blocks": [], "by_node": {"n1": ["a", "b"]}, "x": [{"y": None}]}
+            ),
+            [("objects", "0"), ("ok", "no"), ("lost blocks", "none"), ("by node / n1", "a, b"), ("x / 1 / y", "none")],
+        ),
+        (json.dumps({MARKUP: f"{MARKUP}\u202e"}), [(MARKUP, f"{MARKUP}\\u202e")]),
+        *((text, []) for text in ("3 objects copied", '{"truncated": "at the li', "[" * 4_000, "12", "{}")),
+    ],
+    ids=lambda value: str(value)[:12],
+)
+async def test_result_of_a_job_is_a_table_when_it_is_a_json_object(
+    renderer: Renderer, result: str, rows: list[tuple[str, str]]
+) -> None:
+    job = jobs_pb2.JobInfo(job="j1", state="done", over=True, result=result)
+    text = await shown(renderer, PAGES["/ui/jobs/{job}"], Samples(SampleNode, {"Jobs/GetJob": job}))
+    card = text.partition("<h2>Result</h2>")[2].partition("</section>")[0]
+    cells = [html.unescape(re.sub("<.*?>", "", cell)) for cell in re.findall("<td.*?>(.*?)</td>", card)]
+    assert list(zip(cells[::2], cells[1::2], strict=True)) == rows
+    assert rows or result in html.unescape(card)
+    assert "<script" not in text
 
 
 def test_no_shipped_runbook_takes_a_secret_that_would_stand_in_an_address() -> None:
