@@ -26,6 +26,16 @@ def test_link_of_dwctl_opens_every_page_of_the_menu(cluster: Cluster) -> None:
     assert all(name in shown for name in cluster.names)
 
 
+def test_link_is_valid_on_the_node_that_was_chosen(cluster: Cluster) -> None:
+    origins = set()
+    for name in cluster.names:
+        link = cluster.dwctl("console", "--node", name).good().json["url"]
+        assert Visitor.by_link(link).get("/ui/jobs").status == 200
+        origins.add(link.partition("/ui/")[0])
+    assert len(origins) == len(cluster.names)
+    assert cluster.dwctl("console", "--node", "absent").json["error"]["code"] == "console.node"
+
+
 def test_auditor_only_looks_and_is_out_once_the_token_is_revoked(cluster: Cluster) -> None:
     origin = cluster.dwctl("console").good().json["url"].partition("/ui/")[0]
     token = cluster.dwctl("token", "create", "console-audit", "--role", "auditor").good().json

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 
+from dwctl.context import NodeEntry
 from dwctl.output import Output
-from dwctl.session import Client
-from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_duration
+from dwctl.session import Client, cluster_status, connected
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import first_few, format_duration
 
-EXAMPLE = "Example: dwctl console; dwctl console --via http://localhost:8490"
+EXAMPLE = "Example: dwctl console; dwctl console --node n1 --via http://localhost:8490"
 _ORIGIN = re.compile(r"https?://[^/?#\s]+")
 
 
@@ -23,12 +26,14 @@ def console(
         str,
         typer.Option(metavar="URL", help="URL at which your browser reaches the node's admin port, such as a tunnel."),
     ] = "",
+    node: Annotated[str, typer.Option(help="Node to sign in to (name or ID); default: the first that responds.")] = "",
 ) -> None:
     """Print a one-time sign-in link for the web console."""
     via = via.removesuffix("/")
     if via and not _ORIGIN.fullmatch(via):
         raise InvalidArgument("console.via", f"invalid origin: {via[:80]!r}", hint="use the form http://localhost:8490")
-    link = client.change(client.console.CreateLink, client.console_pb.CreateLinkRequest())
+    with _client_of(node, client) as chosen:
+        link = chosen.change(chosen.console.CreateLink, chosen.console_pb.CreateLinkRequest())
     url = (via or link.origin) + link.path
     sink.value(
         {"url": url, "seconds": link.seconds, "role": link.role},
@@ -37,3 +42,19 @@ def console(
             f"the role {link.role}."
         ),
     )
+
+
+def _client_of(node: str, client: Client) -> AbstractContextManager[Client]:
+    """Connects to the chosen node, because a link is valid only on the node that issued it. Raises NotFound."""
+    if not node or (cluster := client.cluster) is None:
+        return nullcontext(client)
+    known = cluster.nodes
+    if cluster.token is None and not any(node in {one.name, one.id} for one in known):
+        known = tuple(
+            NodeEntry(id=one.id, name=one.name, grpc=one.grpc, s3="", admin="", data_dir="")
+            for one in cluster_status(client).nodes
+        )
+    if found := tuple(one for one in known if node in {one.name, one.id}):
+        return connected(replace(cluster, nodes=found))
+    hint = f"use one of: {first_few([one.name for one in known], 10)}"
+    raise NotFound("console.node", f"this context has no node {node[:80]!r}", hint=hint)

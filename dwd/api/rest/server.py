@@ -290,7 +290,7 @@ class RestServer:
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
-        private = secure or is_loopback(sender.address)
+        private = secure or is_loopback(sender.address) or _is_tunnel(request, sender, headers.get("host", ""))
         asked = self._request(Interface.CONSOLE, head, record)
         return MountRequest(head=head, body=body, record=record, request=asked, secure=secure, private=private)
 
@@ -366,3 +366,12 @@ class RestServer:
     def _next_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010x}"
+
+
+def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:
+    """Returns whether a tunnel leads from the browser's localhost to this machine's own network address.
+
+    Address translation can give a remote client that source address too, but its browser does not ask for localhost.
+    """
+    own = request.get_extra_info("sockname")
+    return isinstance(own, tuple) and own[0] == sender.address and host_name(host) == "localhost"

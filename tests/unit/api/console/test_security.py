@@ -120,6 +120,20 @@ async def test_plain_http_from_another_machine_is_refused(rig: Rig, monkeypatch:
     assert b"<form" not in answer.body
 
 
+@pytest.mark.parametrize(
+    ("source", "host", "status"),
+    [("127.0.0.1", "localhost:8490", 200), ("127.0.0.1", "n1.example", 403), ("127.0.0.2", "localhost:8490", 403)],
+)
+async def test_tunnel_is_accepted_when_it_ends_at_the_address_of_the_listener(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch, source: str, host: str, status: int
+) -> None:
+    """Here 127.0.0.1 stands for the node's network address, and 127.0.0.2 for another machine."""
+    monkeypatch.setattr(server, "is_loopback", lambda address: False)
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(local_addr=(source, 0))) as session:
+        answer = await session.get(f"http://127.0.0.1:{rig.api.port}/ui/sign-in", headers={"Host": host})
+        assert answer.status == status
+
+
 async def test_cookie_is_secure_behind_tls() -> None:
     async with console(RestOptions(port=0, tls_proxy=True)) as rig:
         headers = {"Host": "dwd.example", "Origin": "https://dwd.example"}
