@@ -90,6 +90,37 @@ def test_one_node_is_looked_after(tmp_path: Path) -> None:
         assert len(cluster.dwctl("runbook", "history", "array-rebuild").good().json["runs"]) == 2
 
 
+def test_settings_stay_when_the_layout_cannot_be_rolled_back(tmp_path: Path) -> None:
+    with filled(tmp_path / "one", 1, "--devices", "3", "--profile", "replica-2") as (cluster, _):
+
+        def ask(*words: str) -> Any:
+            return cluster.dwctl(*words).good().json
+
+        def values() -> list[str]:
+            return [ask("settings", "get", name)["value"] for name in ("scrub.period", "layout.automatic")]
+
+        device = ask("device", "list")["devices"][0]["id"]
+        ask("device", "drain", device, "--yes")
+        ask("device", "undrain", device, "--yes")
+        until("the device is back", lambda: ask("layout", "show")["epochs"][0]["devices"] == 3)
+        ask("bucket", "set-profile", "photos", "replica-3", "--yes")  # the earlier layout is too small for it
+        earlier = ask("settings", "set", "scrub.period=14")["version"]
+        latest = ask("settings", "set", "scrub.period=2")["version"]
+        words = ("configuration-rollback", f"settings={earlier}", ALONE)
+
+        assert cluster.dwctl("runbook", "run", *words, "epoch=99", "--yes").code
+        assert (ask("settings", "history")["version"], values()) == (latest, ["2", "on"])
+
+        refused = cluster.dwctl("runbook", "run", *words, "--yes")
+        assert "apply: " in refused.err
+        assert "NOT undone" not in refused.err
+        assert values() == ["2", "on"]
+
+        ask("bucket", "set-profile", "photos", "replica-2", "--yes")
+        assert executed(cluster, *words)["apply"]["state"] == "done"
+        assert values() == ["14", "off"]
+
+
 def test_objects_are_restored(tmp_path: Path) -> None:
     with filled(tmp_path / "one", 1) as (cluster, s3):
         (tmp_path / "repo").mkdir()

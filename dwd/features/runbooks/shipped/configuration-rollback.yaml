@@ -1,8 +1,9 @@
 name: configuration-rollback
 summary: Roll back the settings, the layout, or both.
 description: |
-  The settings are rolled back first. This is not undone if the layout rollback fails,
-  because that could revert later changes made by others.
+  Both rollbacks are planned and approved first. Then the settings are applied, and then the layout.
+  If the layout is refused, the settings are restored, unless someone else has changed them since.
+  An applied layout is never undone.
   Automatic layouts stay off after a layout rollback; otherwise the cluster would replace the layout immediately.
   Roll back each node's `dwd.toml` manually.
 parameters:
@@ -23,21 +24,6 @@ steps:
       {'base': result.base_version, 'changes': result.changes,
       'told': result.effects.map(e, e.name + '=' + e.after) + result.dangers}
     say: The settings are at version ${{ result.base_version }}.
-  - id: settings_approval
-    title: Get approval for the settings
-    if: params.settings >= 0 && steps.planned.changes && params.approvals > 0
-    approve: Roll back the settings to version ${{ params.settings }}? The changes are ${{ steps.planned.told }}.
-    role: operator
-    count: ${{ params.approvals }}
-  - id: settings
-    title: Apply the earlier settings
-    if: params.settings >= 0 && steps.planned.changes
-    do: ClusterSettings/ChangeSettings
-    with:
-      rollback:
-        to: ${{ params.settings }}
-      if_version: ${{ steps.planned.base }}
-    keep: result.version
   - id: automatic
     title: Check that the earlier layout exists
     if: params.layout
@@ -64,12 +50,47 @@ steps:
     idempotent: true
     undo:
       - {id: unstage, do: Layouts/DropStagedLayout, idempotent: true}
+  - id: settings_approval
+    title: Get approval for the settings
+    if: params.settings >= 0 && steps.planned.changes && params.approvals > 0
+    approve: Roll back the settings to version ${{ params.settings }}? The changes are ${{ steps.planned.told }}.
+    role: operator
+    count: ${{ params.approvals }}
   - id: approval
     title: Get approval
     if: params.layout && params.approvals > 0
     approve: Roll back to the earlier layout? This moves ${{ human_bytes(steps.staged.moved) }}.
     role: operator
     count: ${{ params.approvals }}
+  - id: settings
+    title: Apply the earlier settings
+    if: params.settings >= 0 && steps.planned.changes
+    do: ClusterSettings/ChangeSettings
+    with:
+      rollback:
+        to: ${{ params.settings }}
+      # Turning off automatic layouts created one version.
+      if_version: "${{ steps.planned.base + (params.layout && steps.automatic ? 1 : 0) }}"
+    keep: result.version
+    undo:
+      - id: unchanged
+        title: Check that nobody else has changed the settings
+        check: ClusterSettings/ListSettingVersions
+        expect: >-
+          result.versions.all(v, v.version <= steps.settings || v.changes.all(c, c.name == 'layout.automatic'))
+        keep: result.version
+      - id: settings_again
+        do: ClusterSettings/ChangeSettings
+        with:
+          rollback:
+            to: ${{ steps.settings - 1 }}
+          if_version: ${{ steps.unchanged }}
+  - id: still_manual
+    title: Keep automatic layouts off, which the earlier settings may have turned on
+    if: params.layout && params.settings >= 0 && steps.planned.changes
+    do: Layouts/SetLayoutAutomatic
+    with: {automatic: false}
+    idempotent: true
   - id: apply
     title: Apply the earlier layout
     if: params.layout && steps.staged.changes
