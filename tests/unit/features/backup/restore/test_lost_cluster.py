@@ -47,6 +47,7 @@ from dwd.features.backup.restore.history import record_of
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.sql.files.views import Views, new_view
 from dwd.meta.core.control.commands import (
     CreateAccessKey,
     CreateNamedKey,
@@ -150,6 +151,17 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     assert (await new.node.ended(first.job)).state is JobState.DONE
     assert not list(progress.status_lines(new.parts))
     assert (await lost.node.run("backup.run", policy="all")).error_code == "repository.not_owner"
+
+
+async def test_sql_views_come_back_only_with_the_accounts(site: Site, new: Site) -> None:
+    old_views, views = (Views(one.meta, one.node.node.context, CLOCK) for one in (site, new))
+    view = new_view("sales", "photos/**/*.csv", "", "One row for each sale", taken=())
+    kept = await old_views.create(view, replacing=False, by="op")
+    await site.back_up()
+    await new.proof(await new.node.start("backup.restore", repo=ORIGIN))
+    assert await views.all() == []
+    await restored(new)
+    assert await views.all() == [kept]
 
 
 async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_here(lost: Site, new: Site) -> None:
