@@ -14,7 +14,7 @@ from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration, plain_duration
-from dwd.base.units import format_duration
+from dwd.base.units import counted, first_few, format_duration
 
 
 @frozen
@@ -56,6 +56,20 @@ def _node(client: Client, name: str, wanted: str) -> Seen:
     if node is None:  # it may be about to join
         return Seen(holds=False, found="node not found")
     return Seen(holds=wanted in {node.state, node.standing}, found=f"{node.state}, {node.standing}")
+
+
+def _layout(client: Client, _ready: str) -> Seen:
+    status = cluster_status(client)
+    # A new node is up a moment before it has registered its devices.
+    with_devices = {device.node for device in status.devices}
+    if bare := [node.name or node.id for node in status.nodes if node.id not in with_devices]:
+        return Seen(holds=False, found=f"no device is registered on {first_few(bare)}")
+    layout = client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest(), seconds=STATUS_SECONDS)
+    if not layout.epoch:
+        return Seen(holds=False, found="no layout exists yet")
+    waiting = sum(device.state == "waiting" for device in layout.devices)
+    advice = "; automatic layouts are off, see `dwctl layout plan`" if waiting and not layout.automatic else ""
+    return Seen(holds=not waiting, found=f"{counted(waiting, 'device')} waiting{advice}")
 
 
 def _heal(client: Client, _done: str) -> Seen:
@@ -113,6 +127,7 @@ def _upgrade(client: Client, wanted: str) -> Seen:
 _FORMS: dict[str, Callable[..., Seen]] = {
     "cluster=healthy|serving": _cluster,
     "node/NAME=up|down|drained": _node,
+    "layout=ready": _layout,
     "heal=done": _heal,
     "job/NAME=done|ended": _job,
     "region/NAME=healthy|unhealthy|active|fenced": _region,
