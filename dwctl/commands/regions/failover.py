@@ -133,13 +133,14 @@ def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionAr
 
 
 def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:
-    known, bound = one.HasField("rpo_seconds"), "at least " if one.at_least else ""
+    no_estimate = one.at_least and not one.changes_at_risk  # a lower bound of zero says nothing
+    known, bound = one.HasField("rpo_seconds") and not no_estimate, "at least " if one.at_least else ""
     remark = " (returned)" if one.returned_unix_ms else ", not yet known" if one.at_least else ""
     return (
         *(when(one.began_unix_ms), one.manner, one.source, one.target or "-", one.outcome),
         format_duration(one.rto_seconds) if one.HasField("rto_seconds") else "-",
         bound + format_duration(one.rpo_seconds) if known else "-",
-        f"{bound}{one.changes_at_risk if known else '-'}{remark}",
+        "not yet known" if no_estimate else f"{bound}{one.changes_at_risk if known else '-'}{remark}",
         one.by,
         one.reason or "-",
     )

@@ -120,4 +120,6 @@ def _at_risk(risk: Risk | None) -> str:
     amount, rpo = job_spec.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
     if risk.is_measured:
         return f"at risk: {amount}; RPO {rpo}"
+    if not risk.operations:
+        return "at risk: not known yet; the region's last report showed no unreplicated changes, but there may be some"
     return f"at risk: at least {amount}; RPO at least {rpo} (exact figures not known yet)"

@@ -220,6 +220,18 @@ async def test_a_fenced_region_opens_only_when_it_has_caught_up_both_ways(three:
     assert charter(eu).failovers[0].returned_unix_ms
 
 
+async def test_risk_is_unknown_when_the_last_report_showed_no_lag(three: World) -> None:
+    eu, us, _ = three.sites
+
+    async def reported() -> bool:
+        risk = (await us.parts.failover.matrix()).risk(eu.region, us.region)
+        return risk is not None and not risk.operations
+
+    await three.eventually(reported)
+    three.wires.cut("eu", "us", "ap")
+    assert "at risk: not known yet; the region's last report showed no" in await Run(us, "fence", region="eu").whole()
+
+
 @pytest.mark.parametrize(("kind", "state"), [("fence", RegionState.FENCED), ("remove", RegionState.REMOVED)])
 async def test_one_of_two_decides_alone_only_when_forced(two: World, kind: str, state: RegionState) -> None:
     us = two.sites[1]
