@@ -1,6 +1,7 @@
 """Plans a restore, and rejects invalid ones.
 
 Figures that depend on the time or on clients are listed as estimates: `latest` advances while an operator reads.
+A plan lists no object keys: every role can read a job, without the checks and the audit events of a listing.
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ class _Survey:
     versions: int = 0
     size: int = 0
     missing: int = 0
+    missing_bytes: int = 0
     fetched_bytes: int = 0
     hidden: int = 0
     lost: int = 0
@@ -131,6 +133,7 @@ async def _survey(source: Source) -> _Survey:
             items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], found)
         found.missing += len(items)
         for item in items:
+            found.missing_bytes += item.content.size
             found.fetched_bytes += sum(block.length for block in item.saved.blocks)
             found.sample += item.saved.blocks[: SAMPLE_BLOCKS - len(found.sample)]
     return found
@@ -218,7 +221,10 @@ def _lines(spec: RestoreSpec) -> Iterator[str]:
 def _findings(spec: RestoreSpec, found: _Survey) -> Iterator[str]:
     if not found.whole:
         yield f"only the first {found.versions:,} versions were checked: ALL FIGURES BELOW MAY BE HIGHER"
-    yield f"versions in the backup: {found.versions:,} ({format_bytes(found.size)}); to be written: {found.missing:,}"
+    yield (
+        f"versions in the backup: {found.versions:,} ({format_bytes(found.size)}); "
+        f"to be written: {found.missing:,} ({format_bytes(found.missing_bytes)})"
+    )
     if found.lost:
         size, newest = format_bytes(found.lost_bytes), time_of(Stamp(found.lost_newest))
         yield (

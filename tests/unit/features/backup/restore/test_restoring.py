@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
-from dwd.base.units import MIB
+from dwd.base.units import MIB, format_bytes
 from dwd.base.versions import NULL_VERSION, Lock, Versioning, displaced_name
 from dwd.features.backup.control import save_control
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
@@ -162,7 +162,9 @@ async def test_overwriting_spares_what_clients_do_meanwhile(site: Site, versione
     assert await site.get("changed") == b"newer"
     await site.delete("deleted")
     await site.delete("deleted meanwhile")
-    assert ("PERMANENTLY LOST: 2" in await site.plan(overwrite="true")) != versioned
+    plan = await site.plan(overwrite="true")
+    assert ("PERMANENTLY LOST: 2" in plan) != versioned
+    assert f"to be written: 4 ({format_bytes(4 * len(BLOCK))})" in plan
 
     async with site.halted_restore(overwrite="true") as job:
         await site.put("written meanwhile", b"client")
