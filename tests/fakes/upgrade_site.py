@@ -24,6 +24,7 @@ from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.canary import Served
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Method, NodeUpgrade, PreflightResult, Upgrade, UpgradeSpec
+from dwd.features.upgrade.ports import Confirm, unconditionally
 from dwd.features.upgrade.post_upgrade import PostUpgradeWorker
 from dwd.features.upgrade.roll import RollKind
 from dwd.features.upgrade.rollback import RollbackKind
@@ -183,7 +184,8 @@ class Site:
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         return Fitness(series=self.series, faults=self._supervisor(node).faults)
 
-    async def switch(self, node: NodeRow, release: Release) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+        await confirm()
         machine, name = self._supervisor(node), node.name
         if str(release) == machine.lacks:
             raise NotFound("slot.not_installed", f"{release} is not installed")

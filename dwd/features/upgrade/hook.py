@@ -4,6 +4,7 @@
 
 It ends with 0 once the switch will happen whoever dies, and with 75 to be called again. Anything else fails the node.
 It has to do nothing where the node runs that release already. No word holds a blank or begins with a dash.
+After the time in the variable SWITCH_EXPIRES (Unix seconds), it should switch nothing and end with 75.
 """
 
 from __future__ import annotations
@@ -20,9 +21,11 @@ from pathlib import Path
 
 import structlog
 
+from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.releases import Release
 from dwd.base.units import KIB
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, unconditionally
 from dwd.meta.core.control.rows import NodeRow
 from dwd.runtime.processes import ended
 
@@ -38,8 +41,8 @@ _log = structlog.get_logger("dwd.upgrade")
 class HookSwitcher:
     """Implements `dwd.features.upgrade.ports.Switcher`."""
 
-    def __init__(self, program: Path, *, seconds: float = RUN_SECONDS) -> None:
-        self._program, self._seconds = program, seconds
+    def __init__(self, program: Path, clock: Clock, *, seconds: float = RUN_SECONDS) -> None:
+        self._program, self._clock, self._seconds = program, clock, seconds
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> None:
         """Any order will do."""
@@ -50,14 +53,16 @@ class HookSwitcher:
     async def examine(self, node: NodeRow, release: Release) -> None:
         """The release is not there before the hook installs it."""
 
-    async def switch(self, node: NodeRow, release: Release) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
         """What the program prints goes to this node's log only, for every operator may read the reason of a failure."""
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
         if not (_PLAIN.fullmatch(node.name) and _PLAIN.fullmatch(host)):
             hint = "use only letters, digits and `._:%-`, or switch that node manually"
             raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to pass to a hook", hint=hint)
+        expires = int(self._clock.unix_ms() / 1000 + SWITCH_VALID_SECONDS)
+        await confirm()
         try:
-            code, said = await self._run(str(self._program), node.name, str(release), host)
+            code, said = await self._run(str(self._program), node.name, str(release), host, expires=expires)
         except TimeoutError:
             raise _failed(f"timed out after {self._seconds:g} s") from None
         except OSError as error:
@@ -68,13 +73,16 @@ class HookSwitcher:
         if code:
             raise _failed(f"exited with status {code}")
 
-    async def _run(self, *words: str) -> tuple[int, str]:
+    async def _run(self, *words: str, expires: int) -> tuple[int, str]:
         """Returns the exit code and the end of the output.
 
         A runner that stops leaves the program running: it may be what stops this daemon, and has yet to start it.
         """
         environment = {name: os.environ[name] for name in _PASSED_ON if name in os.environ}
+        environment["SWITCH_EXPIRES"] = str(expires)
         with tempfile.TemporaryFile() as out:
+            if self._clock.unix_ms() >= expires * 1000:
+                raise Unavailable("upgrade.request_expired", "the request expired before the hook was started")
             # The loop's own way would fork the daemon, with gRPC's threads at work.
             child = subprocess.Popen(  # noqa: ASYNC220, S603 - dwd.toml names the program, and no shell reads the words
                 words, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True

@@ -3,8 +3,8 @@
 Invariant: a stage is written to the control group, under the job's lease, before its work begins. So a runner that
 takes over finds every node that may be out of service, and finishes those before it starts another.
 
-Hazard: the switch request carries no lease. The lease is checked just before the request is sent, and a rollback
-rechecks every node at the end. A runner that freezes between check and request can still restart one node late.
+Hazard: the lease is confirmed just before a switch request is sent, and the request expires soon afterwards. A
+supervisor of release 1.1 ignores the expiry, and a hook may. For those, only the sender checks it.
 
 Two notices tell the cluster that a node is about to restart. Every release heeds them.
 
@@ -23,7 +23,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from dwd.base.errors import Conflict, DwError
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import GroupId, NodeId, job_name
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
@@ -32,7 +32,8 @@ from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot, no
 from dwd.features.upgrade.core.values import Method, NodeUpgrade, Stage, Upgrade
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
 from dwd.meta.core.control.queries import GetTopology
-from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
@@ -185,13 +186,20 @@ class NodeUpgrader:
             gone = [one.name for one in wave if one.release in {"", self.release}]
             if not node.is_down and (holdup := await self._holdup(snapshot, wave, gone)):
                 return holdup, False
-            await self._job.wait(0)  # raises where the lease is gone
             try:
-                await self._switcher.switch(node.row, Release.parse(self.release))
+                await self._switcher.switch(node.row, Release.parse(self.release), self._confirm_lease)
+            except LeaseLost:
+                raise
             except DwError as error:
                 return f"cannot switch {node.name}: {error.message}", not error.retryable
             waiting.ordered = True
         return f"{node.name} is not running {self.release} yet", False
+
+    async def _confirm_lease(self) -> None:
+        """Asks the control group: a stalled runner may not know yet that its job was cancelled or taken over."""
+        row = await self._context.live_job(self._job.id)
+        if row is None or row.epoch != self._job.fence.epoch:
+            raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
 
     async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
         """Returns as `_switch` does. The request waits for the next poll, since a node may fail during this write."""

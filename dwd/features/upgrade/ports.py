@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Protocol
 
 from dwd.base.ids import NodeId
@@ -14,6 +14,16 @@ from dwd.features.upgrade.core.canary import Served
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import RunningJob
+
+SWITCH_VALID_SECONDS = 10.0
+"""A switch request expires this long after its sender has confirmed the job's lease."""
+
+Confirm = Callable[[], Awaitable[None]]
+"""Raises DwError unless the caller may still switch the node."""
+
+
+async def unconditionally() -> None:
+    """Confirms a switch that belongs to no job."""
 
 
 class Switcher(Protocol):
@@ -34,10 +44,11 @@ class Switcher(Protocol):
         """Asks the release whether it could run on the node, and changes nothing. None where it cannot be asked."""
         ...
 
-    async def switch(self, node: NodeRow, release: Release) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
         """Has the daemon stopped in good order and the release started. Returns once that will happen whoever dies.
 
-        It does nothing where the release is active already.
+        It does nothing where the release is active already. It calls `confirm` just before it acts, and passes its
+        errors on. The request's expiry or precondition is fixed before that call, so a stall cannot extend it.
         """
         ...
 

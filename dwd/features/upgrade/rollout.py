@@ -26,6 +26,7 @@ from dwd.features.upgrade.core.snapshot import (
 from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Straggler, Upgrade
 from dwd.features.upgrade.core.waves import next_wave
 from dwd.features.upgrade.node_upgrader import PATIENCE_SECONDS, NodeUpgrader, poll_seconds
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS
 from dwd.meta.jobs.kinds import RunningJob
 
 FIRST_RUNNER = Release(1, 1, 0)
@@ -55,6 +56,8 @@ class Rollout:
 
     async def run(self, only: str = "") -> RolloutFailure | None:
         """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
+        if self._back:
+            await self._outwait_requests()
         free_at = self._context.clock.monotonic()
         while True:
             passages, snapshot = await self._upgrader.passages(), await self._cluster.snapshot()
@@ -96,6 +99,13 @@ class Rollout:
         if (passage := (await self._upgrader.passages()).get(name)) is None:  # it was removed before its turn
             return RolloutFailure(reason=f"{name} failed: {reason}")
         return _trouble_of(await self._upgrader.fail(passage, reason))
+
+    async def _outwait_requests(self) -> None:
+        """Delays the start of a rollback until the last switch request of the upgrade has arrived or expired."""
+        switching = [name for name, one in (await self._forth()).items() if one.stage is Stage.SWITCHING]
+        if switching and not await self._upgrader.passages():
+            await self._job.report(blocker=f"the request to switch {first_few(switching)} to arrive or expire")
+            await self._job.wait(SWITCH_VALID_SECONDS)
 
     def _failure(self, passages: Mapping[str, NodeUpgrade]) -> RolloutFailure | None:
         failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)

@@ -101,7 +101,7 @@ def _upgrade_context(context: FeatureContext) -> UpgradeContext:
     failover, channels, history = context.get(LocalContext), context.channels, cluster_history(context)
     switchers: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(channels)}
     if (hook := context.get(Upgrade).hook) is not None:
-        switchers[Method.HOOK] = HookSwitcher(hook)
+        switchers[Method.HOOK] = HookSwitcher(hook, context.clock)
     if context.get(Kubernetes).stateful_set:
         switchers[Method.KUBERNETES] = lazy.load_now("dwd.features.upgrade.kubernetes.wiring:switcher")(context)
 

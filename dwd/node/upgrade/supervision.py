@@ -78,7 +78,7 @@ async def supervise(
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
-        SupervisorServicer(supervisor, examiner_of(config, release_dir, paths, clock)).register(server)
+        SupervisorServicer(supervisor, examiner_of(config, release_dir, paths, clock), clock).register(server)
         await server.start()
         try:
             _log.info("supervising", supervisor=str(THIS), address=address, slots=str(release_dir.root))

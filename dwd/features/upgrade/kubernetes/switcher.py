@@ -13,7 +13,9 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.kubernetes.core import release_check, switch_plan
 from dwd.features.upgrade.kubernetes.core.objects import Pod, Resource, StatefulSet, ordinal_of, pod_of, stateful_set_of
 from dwd.features.upgrade.kubernetes.ports import ApiServer
+from dwd.features.upgrade.ports import Confirm, unconditionally
 from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.jobs.kinds import LeaseLost
 
 SWITCH_SECONDS = 60.0
 EXAMINE_SECONDS = 60.0
@@ -53,20 +55,24 @@ class KubernetesSwitcher:
                     return fitness
                 await asyncio.sleep(POLL_SECONDS)
 
-    async def switch(self, node: NodeRow, release: Release) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
         ordinal = self._ordinal(node)
         async with _within(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
             while True:
-                with suppress(Conflict):
-                    if await self._step(ordinal, release):
+                try:
+                    if await self._step(ordinal, release, confirm):
                         return
+                except Conflict as error:
+                    if isinstance(error, LeaseLost):
+                        raise
                 await asyncio.sleep(POLL_SECONDS)
 
-    async def _step(self, ordinal: int, release: Release) -> bool:
+    async def _step(self, ordinal: int, release: Release, confirm: Confirm) -> bool:
         """Returns whether the rest is up to the controller."""
         found = await self._stateful_set()
         pods = {number: pod for number in range(found.replicas) if (pod := await self._pod(number))}
         wanted = switch_plan.switch(found, pods, ordinal, release)
+        await confirm()  # the changes below apply only to the version and the pod that were read before this
         if wanted.changes is not None:
             found = stateful_set_of(await self._api.patch(Resource.STATEFUL_SET, self._name, wanted.changes))
         if wanted.delete is None:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from dwd.base.installation import Fitness, Installation
 from dwd.base.releases import Release
+from dwd.features.upgrade.ports import Confirm, unconditionally
 from dwd.features.upgrade.slots.rpc.client import SupervisorClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.channels import Channels
@@ -26,8 +27,8 @@ class SlotSwitcher:
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         return await self._supervisor(node).examine(release)
 
-    async def switch(self, node: NodeRow, release: Release) -> None:
-        await self._supervisor(node).switch(release)
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+        await self._supervisor(node).switch(release, confirm)
 
     def _supervisor(self, node: NodeRow) -> SupervisorClient:
         return SupervisorClient(self._channels, node.node, node.addresses.grpc)

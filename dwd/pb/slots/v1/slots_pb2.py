@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/slots/v1/slots.proto\x12\x0c\x64wd.slots.v1\"\r\n\x0bLookRequest\"\x8c\x01\n\tLookReply\x12\x0e\n\x06\x61\x63tive\x18\x01 \x01(\t\x12\x11\n\tinstalled\x18\x02 \x03(\t\x12\x0f\n\x07running\x18\x03 \x01(\x08\x12\r\n\x05ready\x18\x04 \x01(\x08\x12\x0f\n\x07\x63rashes\x18\x05 \x01(\r\x12\x11\n\twent_back\x18\x06 \x01(\t\x12\x18\n\x10switched_unix_ms\x18\x07 \x01(\x03\"!\n\x0e\x45xamineRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\"P\n\x0c\x45xamineReply\x12\x0e\n\x06series\x18\x01 \x01(\t\x12\x0f\n\x07\x66ollows\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\r\x12\x0e\n\x06\x66\x61ults\x18\x04 \x03(\t\" \n\rSwitchRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\"\r\n\x0bSwitchReply2\xcf\x01\n\nSupervisor\x12:\n\x04Look\x12\x19.dwd.slots.v1.LookRequest\x1a\x17.dwd.slots.v1.LookReply\x12\x43\n\x07\x45xamine\x12\x1c.dwd.slots.v1.ExamineRequest\x1a\x1a.dwd.slots.v1.ExamineReply\x12@\n\x06Switch\x12\x1b.dwd.slots.v1.SwitchRequest\x1a\x19.dwd.slots.v1.SwitchReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/slots/v1/slots.proto\x12\x0c\x64wd.slots.v1\"\r\n\x0bLookRequest\"\xa1\x01\n\tLookReply\x12\x0e\n\x06\x61\x63tive\x18\x01 \x01(\t\x12\x11\n\tinstalled\x18\x02 \x03(\t\x12\x0f\n\x07running\x18\x03 \x01(\x08\x12\r\n\x05ready\x18\x04 \x01(\x08\x12\x0f\n\x07\x63rashes\x18\x05 \x01(\r\x12\x11\n\twent_back\x18\x06 \x01(\t\x12\x18\n\x10switched_unix_ms\x18\x07 \x01(\x03\x12\x13\n\x0bnow_unix_ms\x18\x08 \x01(\x03\"!\n\x0e\x45xamineRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\"P\n\x0c\x45xamineReply\x12\x0e\n\x06series\x18\x01 \x01(\t\x12\x0f\n\x07\x66ollows\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\r\x12\x0e\n\x06\x66\x61ults\x18\x04 \x03(\t\"9\n\rSwitchRequest\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x02 \x01(\x03\"\r\n\x0bSwitchReply2\xcf\x01\n\nSupervisor\x12:\n\x04Look\x12\x19.dwd.slots.v1.LookRequest\x1a\x17.dwd.slots.v1.LookReply\x12\x43\n\x07\x45xamine\x12\x1c.dwd.slots.v1.ExamineRequest\x1a\x1a.dwd.slots.v1.ExamineReply\x12@\n\x06Switch\x12\x1b.dwd.slots.v1.SwitchRequest\x1a\x19.dwd.slots.v1.SwitchReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,15 +34,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LOOKREQUEST']._serialized_start=42
   _globals['_LOOKREQUEST']._serialized_end=55
   _globals['_LOOKREPLY']._serialized_start=58
-  _globals['_LOOKREPLY']._serialized_end=198
-  _globals['_EXAMINEREQUEST']._serialized_start=200
-  _globals['_EXAMINEREQUEST']._serialized_end=233
-  _globals['_EXAMINEREPLY']._serialized_start=235
-  _globals['_EXAMINEREPLY']._serialized_end=315
-  _globals['_SWITCHREQUEST']._serialized_start=317
-  _globals['_SWITCHREQUEST']._serialized_end=349
-  _globals['_SWITCHREPLY']._serialized_start=351
-  _globals['_SWITCHREPLY']._serialized_end=364
-  _globals['_SUPERVISOR']._serialized_start=367
-  _globals['_SUPERVISOR']._serialized_end=574
+  _globals['_LOOKREPLY']._serialized_end=219
+  _globals['_EXAMINEREQUEST']._serialized_start=221
+  _globals['_EXAMINEREQUEST']._serialized_end=254
+  _globals['_EXAMINEREPLY']._serialized_start=256
+  _globals['_EXAMINEREPLY']._serialized_end=336
+  _globals['_SWITCHREQUEST']._serialized_start=338
+  _globals['_SWITCHREQUEST']._serialized_end=395
+  _globals['_SWITCHREPLY']._serialized_start=397
+  _globals['_SWITCHREPLY']._serialized_end=410
+  _globals['_SUPERVISOR']._serialized_start=413
+  _globals['_SUPERVISOR']._serialized_end=620
 # @@protoc_insertion_point(module_scope)

@@ -46,6 +46,7 @@ class LookReply(_message.Message):
     CRASHES_FIELD_NUMBER: _builtins.int
     WENT_BACK_FIELD_NUMBER: _builtins.int
     SWITCHED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    NOW_UNIX_MS_FIELD_NUMBER: _builtins.int
     active: _builtins.str
     """a release, like 1.1.0"""
     running: _builtins.bool
@@ -58,6 +59,8 @@ class LookReply(_message.Message):
     """why the node gave a release up since the last switch"""
     switched_unix_ms: _builtins.int
     """when the active release was chosen"""
+    now_unix_ms: _builtins.int
+    """the supervisor's clock; 0 from release 1.1"""
     @_builtins.property
     def installed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -70,10 +73,11 @@ class LookReply(_message.Message):
         crashes: _builtins.int = ...,
         went_back: _builtins.str = ...,
         switched_unix_ms: _builtins.int = ...,
+        now_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "crashes", b"crashes", "installed", b"installed", "ready", b"ready", "running", b"running", "switched_unix_ms", b"switched_unix_ms", "went_back", b"went_back"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active", b"active", "crashes", b"crashes", "installed", b"installed", "now_unix_ms", b"now_unix_ms", "ready", b"ready", "running", b"running", "switched_unix_ms", b"switched_unix_ms", "went_back", b"went_back"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -132,15 +136,19 @@ class SwitchRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RELEASE_FIELD_NUMBER: _builtins.int
+    EXPIRES_UNIX_MS_FIELD_NUMBER: _builtins.int
     release: _builtins.str
+    expires_unix_ms: _builtins.int
+    """by the supervisor's clock; 0 for never; release 1.1 ignores it"""
     def __init__(
         self,
         *,
         release: _builtins.str = ...,
+        expires_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["release", b"release"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_unix_ms", b"expires_unix_ms", "release", b"release"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -69,7 +69,7 @@ class SupervisorServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Switch(self, request, context):
-        """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed.
+        """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed, Busy (expired).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

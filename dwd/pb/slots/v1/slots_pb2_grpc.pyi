@@ -38,7 +38,7 @@ class SupervisorStub:
     Examine: _grpc.UnaryUnaryMultiCallable[_slots_pb2.ExamineRequest, _slots_pb2.ExamineReply]
     """Asks an installed release whether it could run here, and changes nothing. Errors: NotFound."""
     Switch: _grpc.UnaryUnaryMultiCallable[_slots_pb2.SwitchRequest, _slots_pb2.SwitchReply]
-    """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed."""
+    """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed, Busy (expired)."""
 
 @_typing.type_check_only
 class SupervisorAsyncStub(SupervisorStub):
@@ -48,7 +48,7 @@ class SupervisorAsyncStub(SupervisorStub):
     Examine: _aio.UnaryUnaryMultiCallable[_slots_pb2.ExamineRequest, _slots_pb2.ExamineReply]  # type: ignore[assignment]
     """Asks an installed release whether it could run here, and changes nothing. Errors: NotFound."""
     Switch: _aio.UnaryUnaryMultiCallable[_slots_pb2.SwitchRequest, _slots_pb2.SwitchReply]  # type: ignore[assignment]
-    """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed."""
+    """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed, Busy (expired)."""
 
 class SupervisorServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -73,6 +73,6 @@ class SupervisorServicer(metaclass=_abc_1.ABCMeta):
         request: _slots_pb2.SwitchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_slots_pb2.SwitchReply, _abc.Awaitable[_slots_pb2.SwitchReply]]:
-        """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed."""
+        """Answers once the link is durable, and then replaces the daemon. Errors: NotFound, StorageFailed, Busy (expired)."""
 
 def add_SupervisorServicer_to_server(servicer: SupervisorServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -11,8 +11,10 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.base.releases import Release
 from dwd.features.upgrade.hook import HookSwitcher
+from tests.fakes.manual_clock import ManualClock
 
 NEW = Release(2, 0, 0)
+CLOCK = ManualClock()
 
 
 async def call(folder: Path, script: str, *, seconds: float = 60.0) -> None:
@@ -21,7 +23,7 @@ async def call(folder: Path, script: str, *, seconds: float = 60.0) -> None:
     program.chmod(0o700)
     node: Any = MagicMock()
     node.name, node.addresses.grpc = "n2", "[fd00::2]:7400"
-    await HookSwitcher(program, seconds=seconds).switch(node, NEW)
+    await HookSwitcher(program, CLOCK, seconds=seconds).switch(node, NEW)
 
 
 async def test_hook_is_told_node_release_and_host_and_nothing_of_the_daemons_environment(
@@ -42,6 +44,23 @@ async def test_exit_code_decides_whether_it_is_called_again_and_its_output_is_in
     assert "hunter2" not in raised.value.message + raised.value.hint
 
 
+async def test_hook_is_told_when_the_request_expires(tmp_path: Path) -> None:
+    await call(tmp_path, 'echo "$SWITCH_EXPIRES" > told')
+    assert int((tmp_path / "told").read_text()) == CLOCK.unix_ms() // 1000 + 10
+
+
+async def test_hook_is_not_started_when_the_runner_stalls_after_confirming_its_lease() -> None:
+    node: Any = MagicMock()
+    node.name, node.addresses.grpc, clock = "n2", "h:1", ManualClock()
+
+    async def stall() -> None:
+        clock.advance(10)
+
+    with pytest.raises(DwError, match="expired") as raised:
+        await HookSwitcher(Path("/bin/true"), clock).switch(node, NEW, stall)
+    assert raised.value.retryable
+
+
 async def test_hook_that_hangs_is_ended(tmp_path: Path) -> None:
     with pytest.raises(DwError, match="timed out after"):
         await call(tmp_path, "sleep 600", seconds=0.05)
@@ -51,7 +70,7 @@ async def test_hook_that_is_not_there_fails_the_node(tmp_path: Path) -> None:
     node: Any = MagicMock()
     node.name, node.addresses.grpc = "n2", "h:1"
     with pytest.raises(DwError, match="cannot be run") as raised:
-        await HookSwitcher(tmp_path / "none").switch(node, NEW)
+        await HookSwitcher(tmp_path / "none", CLOCK).switch(node, NEW)
     assert not raised.value.retryable
 
 
@@ -60,4 +79,4 @@ async def test_hook_is_not_called_with_words_that_ssh_or_a_shell_would_obey(name
     node: Any = MagicMock()
     node.name, node.addresses.grpc = name, address
     with pytest.raises(DwError, match="not safe"):
-        await HookSwitcher(Path("/bin/true")).switch(node, NEW)
+        await HookSwitcher(Path("/bin/true"), CLOCK).switch(node, NEW)

@@ -187,7 +187,7 @@ def hook_that_stops_its_caller(site: Site, monkeypatch: pytest.MonkeyPatch) -> l
     """Returns its calls. The only daemon starts again with the release that it had."""
     calls = []
 
-    async def switch(node: NodeRow, release: Release) -> None:
+    async def switch(node: NodeRow, release: Release, *_: object) -> None:
         calls.append(release)
         site.crash(node.name)
         await asyncio.sleep(1)

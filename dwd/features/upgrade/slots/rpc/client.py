@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -10,6 +11,7 @@ from dwd.base.ids import NodeId
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET, Fitness, Installation
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.releases import Release, Series
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, unconditionally
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
@@ -32,8 +34,7 @@ class SupervisorClient:
         self._address = supervisor_address(grpc_address)
 
     async def look(self) -> Installation:
-        async with self._connected() as stub:
-            reply = await call(stub.Look, pb.LookRequest(), seconds=CALL_SECONDS, mutation=False)
+        reply = await self._look()
         return Installation(
             active=Release.parse(reply.active),
             installed=tuple(map(Release.parse, reply.installed)),
@@ -51,10 +52,22 @@ class SupervisorClient:
         series = Series(name=reply.series, follows=reply.follows, version=reply.version)
         return Fitness(series=series, faults=tuple(reply.faults))
 
-    async def switch(self, release: Release) -> None:
-        """After Unavailable the order may have arrived all the same."""
+    async def switch(self, release: Release, confirm: Confirm = unconditionally) -> None:
+        """After Unavailable the order may have arrived all the same.
+
+        The expiry is in the supervisor's own time, so clock skew does not matter. A supervisor of release 1.1 ignores
+        it. The call therefore has the same deadline, and is not sent after that.
+        """
+        expires_ms = (await self._look()).now_unix_ms + int(SWITCH_VALID_SECONDS * 1000)
+        request, loop = pb.SwitchRequest(release=str(release), expires_unix_ms=expires_ms), asyncio.get_running_loop()
+        deadline = loop.time() + SWITCH_VALID_SECONDS
+        await confirm()
         async with self._connected() as stub:
-            await call(stub.Switch, pb.SwitchRequest(release=str(release)), seconds=CALL_SECONDS, mutation=False)
+            await call(stub.Switch, request, seconds=deadline - loop.time(), mutation=False)
+
+    async def _look(self) -> pb.LookReply:
+        async with self._connected() as stub:
+            return await call(stub.Look, pb.LookRequest(), seconds=CALL_SECONDS, mutation=False)
 
     @asynccontextmanager
     async def _connected(self) -> AsyncIterator[wire.SupervisorAsyncStub]:

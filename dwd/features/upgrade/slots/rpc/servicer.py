@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 
-from dwd.base.errors import PermissionDenied
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, PermissionDenied
 from dwd.base.ids import NodeId
 from dwd.base.releases import Release
 from dwd.features.upgrade.slots.examiner import Examiner
@@ -41,9 +42,10 @@ class MembersOnly:
 
 
 class SupervisorServicer(wire.SupervisorServicer):
-    def __init__(self, supervisor: Supervisor, examiner: Examiner) -> None:
+    def __init__(self, supervisor: Supervisor, examiner: Examiner, clock: Clock) -> None:
         self._supervisor = supervisor
         self._examiner = examiner
+        self._clock = clock
 
     def register(self, server: RpcServer) -> None:
         server.add(lambda grpc_server: wire.add_SupervisorServicer_to_server(self, grpc_server))
@@ -58,6 +60,7 @@ class SupervisorServicer(wire.SupervisorServicer):
             crashes=found.crashes,
             went_back=found.went_back,
             switched_unix_ms=found.switched_unix_ms,
+            now_unix_ms=self._clock.unix_ms(),
         )
 
     async def Examine(self, request: pb.ExamineRequest, context: Context) -> pb.ExamineReply:
@@ -70,5 +73,8 @@ class SupervisorServicer(wire.SupervisorServicer):
     async def Switch(self, request: pb.SwitchRequest, context: Context) -> pb.SwitchReply:
         release = Release.parse(request.release)
         _log.info("release switch requested", release=str(release), by=str(peer_of(context)))
+        if 0 < request.expires_unix_ms <= self._clock.unix_ms():
+            _log.warning("expired switch request refused", release=str(release))
+            raise Busy("slot.request_expired", f"the request to switch to {release} has expired", hint="try again")
         self._supervisor.switch(release)
         return pb.SwitchReply()

@@ -16,11 +16,12 @@ import pytest
 
 from dwctl.dev.layout import free_ports
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused, Unavailable
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.installation import Fitness
 from dwd.base.releases import SERIES, Release, Series
 from dwd.features.upgrade.slots.examiner import REMEMBERED_SECONDS, Examiner
+from dwd.features.upgrade.slots.rpc import client
 from dwd.features.upgrade.slots.supervisor import Timeouts
 from dwd.features.upgrade.slots.switcher import SlotSwitcher
 from dwd.meta.core.control.rows import ZERO_STAMP, Domain, Liveness, NodeAddresses, NodeRow
@@ -144,6 +145,25 @@ async def test_member_looks_examines_and_switches(node: Node) -> None:
     assert node.machine.steps()[-1] == "1.1.0 stopped"
     with pytest.raises(Unavailable, match="no supervisor is responding"):
         await switcher.look(node.row)
+
+
+async def test_supervisor_refuses_a_switch_that_arrives_late(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def stall_unnoticed() -> None:
+        later_ms = CLOCK.unix_ms() + 10_000
+        monkeypatch.setattr(CLOCK, "unix_ms", lambda: later_ms)
+
+    async with node.running():
+        with pytest.raises(Busy, match="expired"):
+            await node.switcher().switch(node.row, NEW, stall_unnoticed)
+        assert (await node.switcher().look(node.row)).active == OLD
+
+
+async def test_expired_switch_is_not_sent(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A supervisor of release 1.1 would obey it."""
+    monkeypatch.setattr(client, "SWITCH_VALID_SECONDS", 0.0)
+    async with node.running():
+        with pytest.raises(Unavailable, match="expired before another node was called"):
+            await node.switcher().switch(node.row, NEW)
 
 
 async def test_only_members_are_obeyed(node: Node) -> None:
