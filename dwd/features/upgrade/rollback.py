@@ -9,6 +9,7 @@ It takes no arguments. All data that was written meanwhile stays.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -30,10 +31,14 @@ from dwd.meta.core.control.commands import AskJob
 from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.store import JobStore
 from dwd.runtime.concurrency import for_each_concurrent
 
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
+CHECK_SECONDS = 4.0
+"""The status waits this long for the plan of a rollback. It must also work while the cluster is broken."""
+UNCHECKED = "unknown: the checks did not finish; run `dwctl upgrade rollback --dry-run`"
 FINALIZED = "(finalised at dwd "  # stored text
 """Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
 
@@ -190,6 +195,18 @@ class RollbackKind:
             if faults := [one for one in found if FINALIZED not in one]:
                 hint = "fix dwd.toml on that node; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
                 raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
+
+
+async def describe_obstacle(jobs: JobStore) -> str:
+    """Plans a rollback for the status. Returns why it is refused or cannot be checked, or nothing if it could start."""
+    try:
+        async with asyncio.timeout(CHECK_SECONDS):
+            await jobs.plan(ROLLBACK, {}, force=False)
+    except (SafetyRefused, Conflict) as error:
+        return f"closed: {error.message}" + (f"; {error.hint}" if error.hint else "")
+    except (DwError, TimeoutError):
+        return UNCHECKED
+    return ""
 
 
 async def _cancel(job: RunningJob, other: JobId) -> None:

@@ -31,6 +31,7 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLL, NodeUpgrade, Phase,
 from dwd.features.upgrade.migrations.engine import MigrationEngine
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
 from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.rollback import UNCHECKED, describe_obstacle
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.features.upgrade.wiring import upgrade_service
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
@@ -157,6 +158,8 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
             reply.way_back = describe_rollback(
                 shown, active, (*(one.description for one in MIGRATIONS), *OFFLINE.descriptions)
             )
+        if reply.way_back.startswith("open"):
+            reply.way_back = UNCHECKED if stale else await describe_obstacle(context.jobs) or reply.way_back
         reply.passages.extend(map(_passage, passages))
     return reply
 

@@ -73,7 +73,7 @@ def upgrade_status(
 
 
 def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -> str:
-    """Says what a rollback of the newest upgrade would do, while the cluster has that active version."""
+    """Says what a rollback of the newest upgrade would do at that active version. It checks no node or data."""
     if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
         return ""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
