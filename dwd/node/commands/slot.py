@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -86,7 +87,13 @@ def install(
     from dwd.features.upgrade.slots import installer
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    _tell_shelved(installer.install(ReleaseDirectory(slots), artefact, libraries=libraries), as_json=as_json)
+    def report(step: str) -> None:
+        if not as_json:
+            with suppress(OSError):  # a closed terminal or pipe must not undo the installation
+                typer.echo(step, err=True)
+
+    done = installer.install(ReleaseDirectory(slots), artefact, libraries=libraries, report=report)
+    _tell_shelved(done, as_json=as_json)
 
 
 @app.command(epilog="Example: dwd slot adopt /opt/dwd")
@@ -177,8 +184,10 @@ def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: Json
     from dwd.features.upgrade.slots import cleanup
 
     link = _link(config, slots)
-    removed = [str(release) for release in cleanup.prune(link.release_dir, link.read())]
-    say(json.dumps({"removed": removed}) if as_json else f"removed {', '.join(removed) or 'nothing'}")
+    done = cleanup.prune(link.release_dir, link.read())
+    removed, kept = list(map(str, done.removed)), {str(release): why for release, why in done.kept.items()}
+    lines = [f"removed {', '.join(removed) or 'nothing'}", *(f"kept {name}: {why}" for name, why in kept.items())]
+    say(json.dumps({"removed": removed, "kept": kept}) if as_json else "\n".join(lines))
 
 
 def _link(config: Path | None, slots: Path) -> ActiveLink:

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from dwd.base.errors import SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 from dwd.features.upgrade.slots.core.activation import ActivationRecord
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+
+
+@frozen
+class PruneResult:
+    removed: tuple[Release, ...]
+    kept: dict[Release, str]
+    """The reason for each slot that remains."""
 
 
 def rollback_target(activation: ActivationRecord | None) -> Release | None:
@@ -30,8 +36,8 @@ def remove(
     release_dir.remove(release)
 
 
-def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) -> list[Release]:
-    """Removes slots older than the active and the previous one, and leftover files. Returns the removed releases.
+def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) -> PruneResult:
+    """Removes slots older than the active and the previous one, and leftover files.
 
     Raises NotFound if the active release is not installed.
     """
@@ -39,16 +45,24 @@ def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) ->
         release_dir.sweep(".new-*")
         release_dir.sweep(".old-*")
     if activation is None:
-        return []
+        return PruneResult(removed=(), kept=dict.fromkeys(release_dir.releases(), "no release is active yet"))
     active = release_dir.slot(
         Release.parse(activation.release)
     ).release  # all slots are older than a name that was made up
     # The daemon's user can write the activation record, so that alone never justifies removing the previous release.
     before = max((release for release in release_dir.releases() if release < active), default=active)
-    oldest_kept, removed = min(rollback_target(activation) or before, before), []
+    oldest_kept = min(rollback_target(activation) or before, before)
+    removed: list[Release] = []
+    kept: dict[Release, str] = {}
     for release in release_dir.releases():
-        if release < oldest_kept:
-            with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it
+        if release >= active:
+            kept[release] = "active release" if release == active else "newer than the active release"
+        elif release >= oldest_kept:
+            kept[release] = "may be needed for a rollback"
+        else:
+            try:
                 release_dir.remove(release)
                 removed.append(release)
-    return removed
+            except SafetyRefused as error:  # the supervisor runs from it, or another slot borrows from it
+                kept[release] = f"{error.message}; {error.hint}"
+    return PruneResult(removed=tuple(removed), kept=kept)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, DwError
@@ -32,9 +33,16 @@ class InstallResult:
     """False if an identical slot was already installed."""
 
 
-def install(release_dir: ReleaseDirectory, path: Path, *, libraries: Path | None = None) -> InstallResult:
+def install(
+    release_dir: ReleaseDirectory,
+    path: Path,
+    *,
+    libraries: Path | None = None,
+    report: Callable[[str], None] = lambda _: None,
+) -> InstallResult:
     """Installs an artefact. `libraries` is an environment that has the dependencies which the artefact lacks.
 
+    `report` gets a line before each slow step.
     Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.
     """
     lent = libraries and environment.libraries_of(libraries)
@@ -49,9 +57,11 @@ def install(release_dir: ReleaseDirectory, path: Path, *, libraries: Path | None
         unfinished = release_dir.root / f".new-{slot.release}"
         try:
             _begin(unfinished, origin)
-            _unpack(artefact, unfinished, lent)
+            _unpack(artefact, unfinished, lent, report)
+            report(f"compiling and checking {slot.release}; this can take several minutes")
             environment.finish(unfinished, slot.path, slot.release, lent)
             shutil.rmtree(unfinished / PROGRESS)
+            report("syncing to disk")
             _sync_file_system(unfinished)
         except (DwError, OSError):
             shutil.rmtree(unfinished, ignore_errors=True)
@@ -91,11 +101,12 @@ def _begin(root: Path, origin: Origin) -> None:
     begun.touch()
 
 
-def _unpack(artefact: Artefact, root: Path, libraries: Path | None) -> None:
+def _unpack(artefact: Artefact, root: Path, libraries: Path | None, report: Callable[[str], None]) -> None:
     environment.create(root, libraries)
-    for wheel in artefact.manifest.wheels:
+    for number, wheel in enumerate(artefact.manifest.wheels, 1):
         copy, done = root / PROGRESS / wheel.name, root / PROGRESS / f"{wheel.name}.done"
         if not portable.exists(done):
+            report(f"unpacking {wheel.name} ({number} of {len(artefact.manifest.wheels)})")
             artefact.copy(wheel, copy)
             environment.unpack(copy, root)
             copy.unlink()

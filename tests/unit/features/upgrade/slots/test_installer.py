@@ -261,12 +261,12 @@ def test_activation_only_moves_the_link_when_no_supervisor_runs(node: tuple[obje
 
 def test_active_release_and_the_way_back_are_kept(machine: Machine, node: tuple[object, ...]) -> None:
     machine.link.write(ActivationRecord(release="1.1.0", previous="1.0.0"))
-    assert slot("prune", *node) == {"removed": []}
+    assert slot("prune", *node)["removed"] == []
     assert refusal("remove", NEW, "--force", *node) == "slot.active"
     assert refusal("remove", OLD, *node) == "slot.way_back"
     machine.link.write(ActivationRecord(release="2.0.0", previous="1.1.0"))
     (machine.release_dir.root / ".new-3.0.0").mkdir()
-    assert slot("prune", *node) == {"removed": ["1.0.0"]}
+    assert slot("prune", *node)["removed"] == ["1.0.0"]
     assert slot("remove", NEW, "--force", *node) == {"removed": ["1.1.0"]}
     assert sorted(path.name for path in machine.release_dir.root.iterdir()) == [".lock", "2.0.0"]
 
@@ -326,4 +326,25 @@ def test_package_keeps_a_slot_that_is_in_use(tmp_path: Path, action: str) -> Non
 @pytest.mark.parametrize("previous", ["", "1.9.0", "3.0.0"])
 def test_prune_keeps_the_slot_before_the_active_one(machine: Machine, node: tuple[object, ...], previous: str) -> None:
     machine.link.write(ActivationRecord(release="2.0.0", previous=previous))
-    assert slot("prune", *node) == {"removed": ["1.0.0"]}
+    assert slot("prune", *node)["removed"] == ["1.0.0"]
+
+
+def test_prune_explains_each_slot_that_it_keeps(machine: Machine, node: tuple[object, ...]) -> None:
+    assert slot("prune", *node)["kept"]["1.0.0"] == "no release is active yet"
+    machine.link.write(ActivationRecord(release="1.1.0", previous="1.0.0"))
+    assert printed("prune", *node).splitlines() == [
+        "removed nothing",
+        "kept 1.0.0: may be needed for a rollback",
+        "kept 1.1.0: active release",
+        "kept 2.0.0: newer than the active release",
+    ]
+    machine.link.write(ActivationRecord(release="2.0.0", previous="1.1.0"))
+    with in_use(machine.release_dir.place(OLD).path):
+        assert slot("prune", *node)["kept"]["1.0.0"].startswith("a process is running from")
+
+
+def test_installation_prints_progress_to_stderr(publisher: Publisher, capsys: pytest.CaptureFixture[str]) -> None:
+    assert len(printed("install", publisher.pack(), "--slots", publisher.slots).splitlines()) == 1
+    progress = capsys.readouterr().err
+    assert [line.split()[0] for line in progress.splitlines()] == ["unpacking", "unpacking", "compiling", "syncing"]
+    assert "(2 of 2)" in progress
