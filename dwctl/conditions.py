@@ -77,7 +77,7 @@ def _heal(client: Client, _done: str) -> Seen:
     if status.unknown_shards or status.uncounted_shards:
         return Seen(holds=False, found="some shards have not been counted yet")
     left = max(status.degraded + status.stranded, status.parked_count, sum(one.blocks for one in status.classes))
-    return Seen(holds=not left, found=f"{left} blocks remaining")
+    return Seen(holds=not left, found=f"{counted(left, 'block')} remaining")
 
 
 def _job(client: Client, name: str, wanted: str) -> Seen:

@@ -20,7 +20,7 @@ from dwctl.session import ContextOption, admin, cluster_status, connected
 from dwctl.tables import table, when
 from dwctl.trust import trust_file
 from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
-from dwd.base.units import DAY_SECONDS, natural, time_left
+from dwd.base.units import DAY_SECONDS, counted, natural, time_left
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def find(
         nodes = sorted(cluster_status(client).nodes, key=lambda node: natural(node.name))
     sink.value(
         {"nodes": [{"id": node.id, "name": node.name, "grpc": node.grpc} for node in nodes]},
-        f"found {len(nodes)} nodes: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
+        f"found {counted(len(nodes), 'node')}: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
     )
 
 

@@ -17,6 +17,7 @@ from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
+from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, layout_pb2
@@ -66,7 +67,7 @@ def up(
     if folder.plan.exists():
         plan = load_plan(folder)
         if len(plan.nodes) != nodes:
-            report(f"using the existing cluster of {len(plan.nodes)} nodes in {folder.root}")
+            report(f"using the existing cluster of {counted(len(plan.nodes), 'node')} in {folder.root}")
     else:
         plan = make_plan(
             folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones, supervision=supervision
@@ -146,7 +147,7 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
 
     with ThreadPoolExecutor(max_workers=JOINS_AT_ONCE) as pool:
         joining = [pool.submit(join, node, token) for node, token in zip(newcomers, tokens, strict=True)]
-        report(f"joining {len(joining)} nodes")
+        report(f"joining {counted(len(joining), 'node')}")
         for done, ended in enumerate(as_completed(joining), 1):
             if ended.exception() is None:
                 report(f"{ended.result()} joined ({done} of {len(joining)})")

@@ -160,7 +160,7 @@ def _check_zones(zones: int, nodes: int, *, federation: bool) -> None:
         why = (
             "in a federation, each node has its own zone"
             if federation
-            else f"{nodes} nodes are too few for {zones} zones"
+            else f"{counted(nodes, 'node is', 'nodes are')} too few for {zones} zones"
         )
         raise InvalidArgument("dev.bad_zones", why, hint="omit --zones, or use a single cluster with more --nodes")
 

@@ -44,7 +44,7 @@ def summary(found: diagnosis_pb2.RunChecksReply) -> str:
     parts = [counted(states[one], one) if one == "warning" else f"{states[one]} {one}" for one in order if states[one]]
     where = counted(found.nodes, "node")
     where = where if found.nodes_examined == found.nodes else f"{found.nodes_examined} of {where}"
-    return f"{len(found.checks)} checks on {where}: {', '.join(parts)}"
+    return f"{counted(len(found.checks), 'check')} on {where}: {', '.join(parts)}"
 
 
 def needs_attention(found: diagnosis_pb2.RunChecksReply) -> bool:

@@ -11,7 +11,7 @@ from dwctl.top.panels import clock_time
 from dwctl.top.rates import HISTORY_MAX, Flow, Rates
 from dwctl.views import heal_page, status_page
 from dwd.base.escaping import visible
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
@@ -45,7 +45,11 @@ def _title(found: diagnosis_pb2.Overview, width: int) -> Line:
     status = found.status
     up = sum(node.state == "up" for node in status.nodes)
     usage = status.usage
-    held = f"{usage.objects:,} objects, {format_bytes(usage.bytes)}" if usage.HasField("objects") else ""
+    held = (
+        f"{counted(usage.objects, 'object', commas=True)}, {format_bytes(usage.bytes)}"
+        if usage.HasField("objects")
+        else ""
+    )
     left: Line = [
         (f" {status.cluster_name or status.cluster_id} ", "bold reverse"),
         (f" ● {status.health}", status_page.HEALTH_COLOURS.get(status.health, "yellow")),

@@ -16,7 +16,7 @@ from dwctl.views import job_display
 from dwctl.views.status_page import group_state
 from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
-from dwd.base.units import format_bytes, format_duration, natural
+from dwd.base.units import counted, format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
@@ -242,7 +242,11 @@ def _shard_details(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Fact
     if group.alarm or group.quarantined:
         yield "trouble", group.alarm or group.quarantined
     for member in group.members:
-        lag = f", {behind[member.node]:,} entries behind" if behind.get(member.node) else ""
+        lag = (
+            f", {counted(behind[member.node], 'entry', 'entries', commas=True)} behind"
+            if behind.get(member.node)
+            else ""
+        )
         yield f"on {names.get(member.node, member.node)}", f"{member.role}, {member.state}{lag}"
     yield "see", f"dwctl shard show {group.group}" if group.group else "dwctl raft status 0"
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table, when
 from dwd.base.redundancy import single_copies
-from dwd.base.units import format_bytes, format_duration, natural
+from dwd.base.units import counted, format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -37,7 +37,7 @@ def title(found: heal_pb2.HealStatusReply) -> str:
         return state if single else f"{state} and correctly placed"
     rate = f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "idle"
     left = "" if found.eta_seconds <= 0 else f", about {format_duration(found.eta_seconds)} left"
-    return f"{found.degraded} blocks degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
+    return f"{counted(found.degraded, 'block')} degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
 
 
 def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
@@ -51,11 +51,11 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
         yield f"exposed: none (objective: {found.objective_minutes} min)"
     pace = "adapts to client latency" if found.pace == "auto" else f"{format_bytes(int(found.pace))}/s per device"
     yield (
-        f"healed since start: {found.healed_blocks} blocks, {format_bytes(found.written_bytes)} written, "
+        f"healed since start: {counted(found.healed_blocks, 'block')}, {format_bytes(found.written_bytes)} written, "
         f"{format_bytes(found.read_bytes)} read, {found.failures} failures; pace: {pace}"
     )
     if waiting := found.waiting + found.stranded:
-        yield f"waiting for devices: {waiting} blocks"
+        yield f"waiting for devices: {counted(waiting, 'block')}"
     if found.moves_held:
         yield "rebalancing is paused to protect an error budget: see `dwctl slo status`"
 
@@ -208,7 +208,7 @@ def for_people(
     used = len(parts)
     for made in shown:
         if height is not None and used + len(made.rows) + 3 > height:
-            parts.append(Text(f"{made.title}: {len(made.rows)} rows, too many for this screen", style="dim"))
+            parts.append(Text(f"{made.title}: {counted(len(made.rows), 'row')}, too many for this screen", style="dim"))
             used += 1
             continue
         parts += [Text(""), for_terminal(made, width)]

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import layout_pb2
 
 from dwctl.tables import Column, Table, table, when
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 
 LEVELS = ("zones", "racks", "nodes", "devices")
 _STEP = "· "
@@ -22,7 +22,7 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
         yield "no layout yet: no device has been added"
         return
     yield (
-        f"layout {view.epoch}: {view.partitions} partitions, lists of {view.width} devices, "
+        f"layout {view.epoch}: {view.partitions} partitions, lists of {counted(view.width, 'device')}, "
         f"{format_bytes(view.bytes)}; slots of {view.profile} ({view.fragments} fragments)"
     )
     if view.automatic:
@@ -178,7 +178,7 @@ def _numbers(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tu
 def _use(epoch: layout_pb2.LayoutEpochView) -> str:
     """Returns what keeps an older layout from being retired."""
     if epoch.blocks:
-        return f"is still used by {'' if epoch.counted else 'at least '}{epoch.blocks} blocks"
+        return f"is still used by {'' if epoch.counted else 'at least '}{counted(epoch.blocks, 'block')}"
     return "will be retired soon: no block uses it" if epoch.counted else "may be in use: some shards did not respond"
 
 

@@ -135,13 +135,15 @@ def for_people(
         room = len(listed.rows) if height is None else max(3, height - used - 4 - 6 * len(blocks))
         parts.append(for_terminal(_head(listed, room), width))
         if room < len(listed.rows):
-            parts.append(Text(f"and {len(listed.rows) - room} more groups: dwctl raft status GROUP", style="dim"))
+            parts.append(
+                Text(f"and {counted(len(listed.rows) - room, 'more group')}: dwctl raft status GROUP", style="dim")
+            )
         used += min(room, len(listed.rows)) + 4
     for at, group in enumerate(blocks):
         lines = 4 + len(group.members) + sum(1 for _ in transfers(group))
         rest = 1 if at + 1 < len(blocks) else 0  # the line that says so must fit too
         if height is not None and used + lines + rest > height:
-            parts.append(Text(f"and {len(blocks) - at} more groups: dwctl raft status GROUP", style="dim"))
+            parts.append(Text(f"and {counted(len(blocks) - at, 'more group')}: dwctl raft status GROUP", style="dim"))
             break
         parts += _block(group, names, width)
         used += lines

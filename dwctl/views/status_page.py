@@ -45,15 +45,19 @@ def usage_line(found: admin_pb2.ClusterStatusReply) -> str:
     usage = found.usage
     if not usage.HasField("objects"):
         last = found.last_known.usage
-        was = f"{last.objects:,} objects, {format_bytes(last.bytes)}" if last.HasField("objects") else ""
+        was = (
+            f"{counted(last.objects, 'object', commas=True)}, {format_bytes(last.bytes)}"
+            if last.HasField("objects")
+            else ""
+        )
         return f"objects: unknown{_last(found, was)}"
-    return f"{usage.objects:,} objects, {format_bytes(usage.bytes)} in {_buckets(usage)}"
+    return f"{counted(usage.objects, 'object', commas=True)}, {format_bytes(usage.bytes)} in {_buckets(usage)}"
 
 
 def _buckets(usage: admin_pb2.Usage) -> str:
     if not usage.HasField("buckets"):
         return "an unknown number of buckets"
-    return f"{usage.buckets:,} {'bucket' if usage.buckets == 1 else 'buckets'}"
+    return counted(usage.buckets, "bucket", commas=True)
 
 
 def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
@@ -61,16 +65,21 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
     blocks = found.redundancy
     if not blocks.HasField("blocks"):
         last = found.last_known.redundancy
-        was = f"{last.blocks:,} blocks, {last.blocks_degraded:,} not fully redundant" if last.HasField("blocks") else ""
+        was = (
+            f"{counted(last.blocks, 'block', commas=True)}, {last.blocks_degraded:,} not fully redundant"
+            if last.HasField("blocks")
+            else ""
+        )
         return f"redundancy: unknown{_last(found, was)}"
+    total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
-        return f"{blocks.blocks:,} blocks: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
+        return f"{total}: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
     if single := single_copies(blocks.single_copy_buckets, len(found.nodes)):
         at_risk = f"{blocks.blocks_at_risk:,} one failure from unreadable, " if blocks.blocks_at_risk else ""
         counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} awaiting GC"
-        return f"{blocks.blocks:,} blocks: {counts}; {single}"
+        return f"{total}: {counts}; {single}"
     return (
-        f"{blocks.blocks:,} blocks: {blocks.blocks_degraded:,} not fully redundant, {blocks.blocks_at_risk:,} "
+        f"{total}: {blocks.blocks_degraded:,} not fully redundant, {blocks.blocks_at_risk:,} "
         f"one failure from unreadable, {blocks.gc_pending:,} awaiting GC"
     )
 
@@ -185,8 +194,8 @@ def _group_counts(found: admin_pb2.ClusterStatusReply) -> str:
 def _states(found: admin_pb2.ClusterStatusReply, made: Table) -> str:
     if made.title == "devices":
         states = [device.state for device in found.devices]
-        counted = ", ".join(f"{states.count(state)} {state}" for state in sorted(set(states)))
-        return f"{counted}, {format_bytes(sum(d.used_bytes for d in found.devices))} used"
+        counts = ", ".join(f"{states.count(state)} {state}" for state in sorted(set(states)))
+        return f"{counts}, {format_bytes(sum(d.used_bytes for d in found.devices))} used"
     return _group_counts(found)
 
 

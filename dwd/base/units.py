@@ -90,9 +90,13 @@ def format_instant(unix_ms: int) -> str:
     return f"{datetime.fromtimestamp(unix_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{unix_ms % 1000:03}Z"
 
 
-def counted(number: int, what: str, *, commas: bool = False) -> str:
-    """Renders "1 backup" or "2000 backups", and with `commas` "2,000 backups"."""
-    return f"{number:{',' if commas else ''}} {what}" + ("" if number == 1 else "s")
+def counted(number: int, what: str, plural: str = "", *, commas: bool = False) -> str:
+    """Renders "1 backup" or "2000 backups", and with `commas` "2,000 backups".
+
+    Pass `plural` if adding an "s" is not enough: "entry" and "entries", or "block is" and "blocks are".
+    """
+    words = what if number == 1 else plural or f"{what}s"
+    return f"{number:{',' if commas else ''}} {words}"
 
 
 def first_few(names: Iterable[object], most: int = 6) -> str:

@@ -18,7 +18,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
-from dwd.base.units import MIB
+from dwd.base.units import MIB, counted
 from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
@@ -216,8 +216,9 @@ class ErasureBlockStore:
         lacking = shortfall(wanted, self.domains())
         reasons = "; ".join([*([lacking] if lacking else []), *named]) + more
         besides = "" if goal is Goal.NONE else f" and the loss of a {goal}"
+        losses = counted(wanted.losses_survived, "loss", "losses")
         message = (
-            f"a {wanted.scheme} block written now would not survive {wanted.losses_survived} losses{besides}: "
+            f"a {wanted.scheme} block written now would not survive {losses}{besides}: "
             f"{reasons or 'too few devices accept data'}"
         )
         if WriteFault.FULL.value in why.values():

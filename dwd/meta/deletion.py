@@ -20,6 +20,7 @@ from typing import Protocol, TypeVar
 
 from dwd.base.errors import Conflict, DwError, NotFound, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.units import counted
 from dwd.meta.core.control.commands import BeginDeleteBucket, CancelDeleteBucket, ControlCommand, FinishDeleteBucket
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
@@ -137,7 +138,7 @@ def _not_sent(name: str) -> Unavailable:
 def _not_empty(name: str, objects: int) -> Conflict:
     return Conflict(
         "objects.bucket_not_empty",
-        f"bucket {name} is not empty: it contains {objects} objects",
+        f"bucket {name} is not empty: it contains {counted(objects, 'object')}",
         hint=f"delete its objects first: `dwctl bucket empty {name}`",
         objects=objects,
     )

@@ -14,7 +14,7 @@ from dwctl.views import heal_page
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -107,7 +107,7 @@ def retry(
         block = chosen_id(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""
-    sink.value(as_document(reply), f"retrying {reply.retried} blocks{missing}")
+    sink.value(as_document(reply), f"retrying {counted(reply.retried, 'block')}{missing}")
 
 
 @app.command(epilog="Example: dwctl heal pace 50MiB; dwctl heal pace auto --objective 15")

@@ -66,7 +66,7 @@ def status(client: Client, sink: Output) -> None:
     shown = [device for device in reply.devices if device.state not in {"lost", "retired"}]
     rows = [_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
     sink.table(table("scrubbing", columns, rows), as_document(reply))
-    sink.note(f"every fragment is scrubbed at least every {reply.scrub_period_days:g} days")
+    sink.note(_period(reply.scrub_period_days))
 
 
 def _row(device: devices_pb2.Device) -> tuple[str, ...]:
@@ -101,4 +101,8 @@ def period(
 ) -> None:
     """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier."""
     reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    sink.value(as_document(reply), f"every fragment is scrubbed at least every {reply.days:g} days")
+    sink.value(as_document(reply), _period(reply.days))
+
+
+def _period(days: float) -> str:
+    return "every fragment is scrubbed at least every " + ("day" if days == 1 else f"{days:g} days")

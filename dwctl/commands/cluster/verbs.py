@@ -16,6 +16,7 @@ from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document, cluster_status
 from dwctl.views import status_page
 from dwd.base.exits import Exit
+from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -85,10 +86,10 @@ def verify(
     sink.value(
         found,
         (
-            f"{found['blocks_done']:,} blocks: {found['fragments_found']:,} of {found['fragments_expected']:,} "
-            f"fragments found, {found['fragments_bad']:,} bad\n{found['blocks_degraded']:,} blocks not fully "
-            f"redundant, {found['blocks_unreadable']:,} unreadable, {found['blocks_unknown']:,} unknown (a device "
-            "did not respond)"
+            f"{counted(found['blocks_done'], 'block', commas=True)}: {found['fragments_found']:,} of "
+            f"{counted(found['fragments_expected'], 'fragment', commas=True)} found, {found['fragments_bad']:,} bad\n"
+            f"{counted(found['blocks_degraded'], 'block', commas=True)} not fully redundant, "
+            f"{found['blocks_unreadable']:,} unreadable, {found['blocks_unknown']:,} unknown (a device did not respond)"
         ),
     )
     if found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]:

@@ -18,7 +18,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
 from dwctl.views.redundancy import ask_redundancy, redundancy_document, redundancy_lines
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, lifecycle_pb2
@@ -102,7 +102,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
         f"bucket {found.name}, owned by {found.owner}, created {when(found.created_unix_ms)}",
-        f"{found.objects:,} objects, {format_bytes(found.bytes)}",
+        f"{counted(found.objects, 'object', commas=True)}, {format_bytes(found.bytes)}",
         *_quota("quota", limit),
         *_quota("quota across all regions", federal),
         *_at_rest(found),

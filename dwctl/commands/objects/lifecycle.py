@@ -9,7 +9,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
-from dwd.base.units import DAY_SECONDS, format_bytes
+from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import lifecycle_pb2
@@ -48,7 +48,8 @@ def show(
         title = f"objects due at {when(found.next_unix_ms)}"
         sink.table(table(title, columns, rows), as_document(found))
         more = ", more not shown" if found.more else ""
-        sink.note(f"found {len(found.coming)} in {found.scanned:,} scanned rows{more}; nothing was changed")
+        scanned = counted(found.scanned, "scanned row", commas=True)
+        sink.note(f"found {len(found.coming)} in {scanned}{more}; nothing was changed")
         return
     sink.value(as_document(found), "\n".join(_lines(found)))
 

@@ -19,7 +19,7 @@ from dwctl.tables import Column, table, when
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.escaping import visible
 from dwd.base.limits import CHUNK_BYTES
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, placement_pb2
@@ -160,7 +160,7 @@ def list_(
         },
     )
     if truncated:
-        sink.note(f"showing the first {limit} entries; raise --limit to see more")
+        sink.note(f"showing the first {counted(limit, 'entry', 'entries')}; raise --limit to see more")
 
 
 @app.command(epilog="Example: dwctl object stat photos cat.jpg")

@@ -124,11 +124,11 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
         with closing(Nodes(client)) as nodes, sink.progress() as progress:
             task = progress.add_task("0 files", total=None)
             tally = CopyProgress(
-                lambda size, files: progress.update(task, advance=size, description=f"{files:,} files")
+                lambda size, files: progress.update(task, advance=size, description=counted(files, "file", commas=True))
             )
             direction = _upload(spec, nodes, tally) if spec.upward else _download(spec, nodes, tally)
-            counted = None if progress.disable else lambda total: progress.update(task, total=total)
-            run(direction, nodes, tally, parallel=parallel, counted=counted)
+            set_total = None if progress.disable else lambda total: progress.update(task, total=total)
+            run(direction, nodes, tally, parallel=parallel, counted=set_total)
     except KeyboardInterrupt:
         sink.interrupted("the copy was interrupted, and files already copied are kept", "rerun the command to resume")
         raise

@@ -18,6 +18,7 @@ from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import LayoutEpoch
 from dwd.base.policy import Policy
+from dwd.base.units import counted
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.blocks.placement.core.members import AddedNode, WhatIf
@@ -228,7 +229,7 @@ def _require_there(devices: tuple[LayoutDevice, ...], present: set[int]) -> None
         raise SafetyRefused(
             "layout.devices_gone",
             (
-                f"{len(gone)} devices in that layout no longer accept data: "
+                f"{counted(len(gone), 'device')} in that layout can no longer accept data: "
                 f"{', '.join(f'{device:016x}' for device in gone[:4])}"
             ),
             hint="run `dwctl layout plan` to create a layout from the current devices",

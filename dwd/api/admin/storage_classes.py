@@ -10,6 +10,7 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import Policy
+from dwd.base.units import counted
 from dwd.blocks.placement.core.choice import Choice, choose
 from dwd.blocks.placement.core.classes import STANDARD, STORAGE_CLASSES, check_class
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_tier
@@ -103,7 +104,8 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
         if held or given_up:
             raise Conflict(
                 "meta.remote_in_use",
-                f"{row.value} still stores {held:,} blocks in use and {given_up:,} blocks pending deletion",
+                f"{row.value} still stores {counted(held, 'block', commas=True)} in use and "
+                f"{counted(given_up, 'block', commas=True)} pending deletion",
                 hint=(
                     "run `dwctl bucket set-profile BUCKET PROFILE` to move a bucket's blocks back; deletion takes "
                     "a minute"

@@ -40,7 +40,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from dwd.base.units import KIB
+from dwd.base.units import KIB, counted
 from dwd.base.validation.rates import Rate, Rates
 from dwd.net.keys.api_tokens import id_of
 from dwd.net.middleware.request import Effect, Request
@@ -74,7 +74,7 @@ class SignIn:
             peer = self._links.redeem(form["code"])
             return peer, peer.name
         if wait := math.ceil(self._attempts.take(address, self._clock.monotonic())):
-            hint = f"wait {wait} seconds, or use a link from `dwctl console`"
+            hint = f"wait {counted(wait, 'second')}, or use a link from `dwctl console`"
             raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
         word, user = form["key"].strip(), form["user"].strip().encode()
         row, _ = await self._tokens.find(id_of(word) or "", fresh=False)

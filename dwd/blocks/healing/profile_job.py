@@ -25,7 +25,7 @@ from dwd.base.ids import BlockId, GroupId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.goals import policy_of
@@ -143,7 +143,8 @@ class ProfileKind:
         walk = await self._pass(job, Walk())
         if walk.changed:
             raise Unavailable(
-                "bucket.profile_left", f"{walk.changed} blocks were added during the conversion; checking again"
+                "bucket.profile_left",
+                f"{counted(walk.changed, 'block was', 'blocks were')} added during the conversion; checking again",
             )
         if walk.unreadable_count:
             raise _unreadable(walk)
@@ -188,7 +189,7 @@ class ProfileKind:
             walk = replace(
                 walk, group=0, after="", changed=0, passes=walk.passes + 1, unreadable=(), unreadable_count=0
             )
-        job.conclude(f"re-encoded {walk.stored:,} blocks ({format_bytes(walk.stored_bytes)})")
+        job.conclude(f"re-encoded {counted(walk.stored, 'block', commas=True)} ({format_bytes(walk.stored_bytes)})")
 
     async def _pass(self, job: RunningJob, walk: Walk) -> Walk:
         """From where the walk stands over all rows of all shards that own keys of the bucket."""
@@ -293,7 +294,8 @@ class ProfileKind:
         objects = stored = 0
         async for held in usage(self._meta, [bucket], deadline=self._soon()):
             objects, stored = objects + held.objects, stored + held.stored
-        return f"{objects:,} objects, {format_bytes(stored)} in blocks; {rows:,} block rows to scan"
+        to_scan = counted(rows, "block row", commas=True)
+        return f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -356,6 +358,6 @@ def _unreadable(walk: Walk) -> Corrupt:
     named = ", ".join(walk.unreadable)
     return Corrupt(
         "bucket.blocks_unreadable",
-        f"{walk.unreadable_count} blocks are unreadable and were not converted: {named}",
+        f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {named}",
         hint="bring the devices back online, or check `dwctl heal list`; then start the job again",
     )

@@ -16,6 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, GroupId
+from dwd.base.units import counted
 from dwd.blocks.healing.recount import BlockState, FragmentState, Recount
 from dwd.blocks.reports import Reports
 from dwd.meta.client import MetaClient
@@ -53,9 +54,9 @@ class VerifyProgress:
 
     def facts(self) -> str:
         """For `JobInfo.result`: the counts as JSON."""
-        counted = dataclasses.asdict(self) | {"blocks_total": self.blocks_done, "finished": True}
-        del counted["group"], counted["after"]
-        return json.dumps(counted, separators=(",", ":"))
+        counts = dataclasses.asdict(self) | {"blocks_total": self.blocks_done, "finished": True}
+        del counts["group"], counts["after"]
+        return json.dumps(counts, separators=(",", ":"))
 
     def count(self, state: BlockState) -> VerifyProgress:
         kinds = [kind for _, kind in state.fragments]
@@ -96,7 +97,7 @@ class VerifyKind:
         return JobPlan(
             steps=("count",),
             lines=(f"{checked} on every device; missing or bad fragments are queued for repair",),
-            estimates=(f"{blocks:,} blocks",),
+            estimates=(counted(blocks, "block", commas=True),),
             total=blocks,
             unit="blocks",
         )

@@ -13,7 +13,7 @@ from functools import partial
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId, LayoutEpoch
 from dwd.base.policy import Goal
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
@@ -61,7 +61,9 @@ class DeviceDrainKind:
                 ),
             ),
             warnings=warnings,
-            estimates=(f"it stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks",),
+            estimates=(
+                f"it stores {format_bytes(held.bytes)} in fragments of {counted(held.blocks, 'block', commas=True)}",
+            ),
             total=held.bytes,
             unit="bytes",
             details=encode_device(row, name),
@@ -160,7 +162,10 @@ class DeviceDrainKind:
         await self._require_draining(device, name)
         left = await remaining(self._survey, device)
         if left.blocks:
-            raise Unavailable("device.not_empty", f"{left.blocks} new blocks were stored on {name} during the drain")
+            raise Unavailable(
+                "device.not_empty",
+                f"{counted(left.blocks, 'new block was', 'new blocks were')} stored on {name} during the drain",
+            )
         if (row := await row_now(self._survey, device)) and row.state in FINAL_STATES:
             job.conclude(f"{name} became {row.state.name.lower()} during the drain; no block depends on it any more")
             return

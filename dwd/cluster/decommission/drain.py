@@ -13,6 +13,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvariantViolation, Unavailable
 from dwd.base.ids import hex_id
+from dwd.base.units import counted
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.decommission.arguments import Details, check_departure, details_of, encode_details, node_alone
 from dwd.cluster.decommission.gather import Survey
@@ -75,7 +76,8 @@ class DrainKind:
         left = await self._survey.remaining(details.node_id)
         if left.blocks:
             raise Unavailable(
-                "node.not_empty", f"{left.blocks} new blocks were stored on {details.name} during the drain"
+                "node.not_empty",
+                f"{counted(left.blocks, 'new block was', 'new blocks were')} stored on {details.name} during the drain",
             )
         job.conclude(f"{details.name} is empty and can be removed: `dwctl node remove {details.name}`")
 

@@ -11,7 +11,7 @@ from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, NodeId
-from dwd.base.units import first_few
+from dwd.base.units import counted, first_few
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.profiles import COPIES_MAX
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
@@ -190,8 +190,8 @@ def repair_blocker(takers: int) -> str:
     if takers >= COPIES_MAX:
         return told
     return (
-        f"{told}; blocks with more than {takers} copies need another device, or fewer copies: `dwctl bucket "
-        "set-profile`"
+        f"{told}; blocks with more than {counted(takers, 'copy', 'copies')} need another device, or fewer copies: "
+        "`dwctl bucket set-profile`"
     )
 
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import DeviceId, JobId, NodeId, hex_id, job_name, parse_hex_id
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.cluster.decommission.device_facts import DEVICE, DeviceFleet, ScrubProgress, device_of, named
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobState
@@ -158,7 +158,9 @@ def _away(told: Mapping[DeviceId, ScrubProgress], device: DeviceId) -> bool:
 
 def _result(seen: list[ScrubProgress], wanted: int) -> str:
     fragments, size, found = sum(p.fragments for p in seen), sum(p.done_bytes for p in seen), sum(p.found for p in seen)
-    said = f"{fragments:,} fragments verified, {format_bytes(size)}; {found:,} bad"
+    said = f"{counted(fragments, 'fragment', commas=True)} verified, {format_bytes(size)}; {found:,} bad"
     return (
-        said if len(seen) == wanted else f"{said}; {wanted - len(seen)} devices were lost or retired during the scrub"
+        said
+        if len(seen) == wanted
+        else f"{said}; {counted(wanted - len(seen), 'device was', 'devices were')} lost or retired during the scrub"
     )

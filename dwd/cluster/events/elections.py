@@ -113,10 +113,10 @@ def _why_it_gave_up(
 
 
 def _named(groups: Sequence[GroupId]) -> str:
-    """Returns "control and shards 1, 4", or "control and 800 shards"."""
+    """Returns "the control group and shards 1, 4", or "the control group and 800 shards"."""
     shards = [str(group) for group in groups if group_kind(group) == "shard"]
     listed = f"{len(shards):,} shards" if len(shards) > GROUPS_NAMED_MAX else f"shards {', '.join(shards)}"
-    parts = ["control"] if CONTROL_GROUP in groups else []
+    parts = ["the control group"] if CONTROL_GROUP in groups else []
     parts += [f"shard {shards[0]}" if len(shards) == 1 else listed] if shards else []
     parts += ["the audit log"] if AUDIT_GROUP in groups else []
     return " and ".join(parts)

@@ -78,7 +78,8 @@ class Repairs:
             return None
         moved = run.needs[Need.MOVE]
         done = " and ".join(f"{verb} {n:,}" for verb, n in (("repaired", blocks - moved), ("moved", moved)) if n)
-        text = f"{row.name} {done} blocks in about {format_duration(max(1.0, run.last - run.began))}"
+        unit = "block" if (moved or blocks) == 1 else "blocks"  # agrees with the last number
+        text = f"{row.name} {done} {unit} in about {format_duration(max(1.0, run.last - run.began))}"
         return self._event(run, "ended", text, node, (Cause(about=node, kinds=(f"{run.kind}.began",)),))
 
     def _event(self, run: _Run, what: str, text: str, node: str, causes: tuple[Cause, ...]) -> RecordEvent:

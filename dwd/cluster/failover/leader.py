@@ -14,7 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.numbers import parse_number
-from dwd.cluster.decommission.core.facts import GroupFacts, group_name
+from dwd.cluster.decommission.core.facts import GroupFacts, group_label, group_name
 from dwd.cluster.decommission.core.quorum import listed
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.successors import best_successors, priority_of, successors
@@ -81,12 +81,13 @@ class LeaderFailover:
                 "failover.no_heir", f"{new} is not a voter of {group.name}, or cannot lead right now", hint=_SEE
             )
         outranked = any(priority_of(group, node) > priority_of(group, target) for node in (best, group.leader))
+        label = group_label(group.group)
         return JobPlan(
             steps=(CHECK, HAND_OVER),
-            lines=(f"{group.name}: transfer leadership from {old} to {new}",),
+            lines=(f"{label}: transfer leadership from {old} to {new}",),
             warnings=("a voter with a higher priority will take leadership back",) if outranked else (),
             details=to_json(
-                Details(subject=f"{group.name} on {old}", source=group.leader, group=group.group, target=target)
+                Details(subject=f"{label} on {old}", source=group.leader, group=group.group, target=target)
             ),
         )
 
@@ -110,7 +111,8 @@ class LeaderFailover:
         if job.step_name == CHECK:
             row = await parts.history.take_turn(job)
             if details.group is not None and await self._leader(details.group) != source:
-                raise Conflict(PLAN_CHANGED, f"the leader of {details.subject} has already changed", hint=_SEE)
+                name = group_name(GroupId(details.group))
+                raise Conflict(PLAN_CHANGED, f"the leader of {name} has already changed", hint=_SEE)
             await parts.history.begin(job, row, manner="leader", subject=details.subject)
         elif details.group is None:
             await job.control(announcement(AbsenceKind.RELIEF, source, Notice(seconds=RELIEF_SECONDS, job=job.id)))
@@ -119,7 +121,9 @@ class LeaderFailover:
             move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
             await parts.handing.attempt(job, lambda groups: [move] if _leader(groups, move.group) == source else [])
             if await self._leader(move.group) == source and not await parts.history.has_moved(job):
-                raise DwError("failover.not_taken_over", f"no other voter took over {details.subject}", hint=_SEE)
+                raise DwError(
+                    "failover.not_taken_over", f"no other voter took over {group_name(move.group)}", hint=_SEE
+                )
 
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
 from dwd.base.ids import job_name
 from dwd.base.json_form import to_json
+from dwd.base.units import counted
 from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX
 from dwd.cluster.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
 from dwd.meta.core.control.commands import SHARD_BUSY
@@ -62,7 +63,7 @@ class MergeKind:
                 *(["requests may fail while this many rows are merged"] if large else []),
                 *backup_warnings(steps),
             ),
-            estimates=(f"{objects:,} objects",),
+            estimates=(counted(objects, "object", commas=True),),
             details=to_json(Details(parents=(left, right), start=start, end=span[1])),
         )
 

@@ -19,6 +19,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
+from dwd.base.units import counted
 from dwd.cluster.sharding.busy import in_the_way, job_on, require_first
 from dwd.cluster.sharding.core.decisions import Action
 from dwd.cluster.sharding.core.facts import ShardFacts
@@ -218,7 +219,9 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
         steps=STEPS,
         lines=(f"the replica of shard {group} on {old} moves to {new}", f"voters after the move: {voters}"),
         warnings=warnings,
-        estimates=(f"the metadata of {shard.objects:,} objects is copied; object data does not move",),
+        estimates=(
+            f"the metadata of {counted(shard.objects, 'object', commas=True)} is copied; object data does not move",
+        ),
         details=to_json(details),
     )
 

@@ -8,6 +8,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import GroupId
 from dwd.base.json_form import to_json
 from dwd.base.limits import KEY_BYTES_MAX
+from dwd.base.units import counted
 from dwd.cluster.sharding.core.keys import key_text
 from dwd.cluster.sharding.resharding import (
     RESERVE,
@@ -55,7 +56,10 @@ class SplitKind:
                 "two new shards replace it on the same nodes; requests pause briefly",
             ),
             warnings=backup_warnings(steps),
-            estimates=(*median, f"{counts.objects:,} objects; each voter copies the shard's database twice"),
+            estimates=(
+                *median,
+                f"{counted(counts.objects, 'object', commas=True)}; each voter copies the shard's database twice",
+            ),
             total=counts.objects + counts.blocks,
             unit="rows",
             details=to_json(Details(parents=(shard,), start=start, end=end)),

@@ -12,7 +12,7 @@ from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied
 from dwd.base.job_arguments import with_plain_words
-from dwd.base.units import format_duration
+from dwd.base.units import counted, format_duration
 from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
@@ -45,7 +45,7 @@ class DryRun:
                     entries[task.path] = entry
                     self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
         except TimeoutError:
-            message = f"the dry run timed out after {len(entries)} steps ({SECONDS_MAX:.0f} s)"
+            message = f"the dry run timed out after {counted(len(entries), 'step')} ({SECONDS_MAX:.0f} s)"
             raise DeadlineExceeded("runbook.timeout", message, hint="see `dwctl cluster status`") from None
         return list(entries.values()), turn.failure
 

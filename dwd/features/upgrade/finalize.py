@@ -20,7 +20,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description, checksum_changed
 from dwd.base.numbers import parse_number
 from dwd.base.releases import THIS, series_at
-from dwd.base.units import format_duration
+from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments
@@ -80,7 +80,9 @@ class FinalizeKind:
                 *(f"no rollback is possible after this: {reason}" for reason in final),
                 *(("forced: the migrations are not tested on copies first",) if force and rows else ()),
             ),
-            estimates=(f"{rows:,} rows, about {format_duration(estimate(rows, pace))}",) if rows else (),
+            estimates=(f"{counted(rows, 'row', commas=True)}, about {format_duration(estimate(rows, pace))}",)
+            if rows
+            else (),
             total=rows,
             unit="rows" if rows else "",
             details=to_json(Details(version=target, number=upgrade.number if upgrade else 0)),

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, parse_hex_id
+from dwd.base.units import counted
 from dwd.raft.core.types import Configuration, MemberRole
 
 PREFIX = "raft.members."
@@ -140,8 +141,8 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
         raise SafetyRefused(
             "raft.quorum_at_risk",
             (
-                f"group {after.group} would have {len(voters)} voters, of which {len(answering)} are reachable; a "
-                f"quorum needs {majority}"
+                f"group {after.group} would have {counted(len(voters), 'voter')}, of which "
+                f"{counted(len(answering), 'is', 'are')} reachable; a quorum needs {majority}"
             ),
             hint="bring the voters back online; if they are permanently lost, see `dwctl cluster recover plan`",
         )
@@ -150,8 +151,8 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
         raise SafetyRefused(
             "raft.fewer_losses",
             (
-                f"group {after.group} would have {len(voters)} voters, and the failures it tolerates would drop "
-                f"from {had} to {have}"
+                f"group {after.group} would have {counted(len(voters), 'voter')}, and the failures it tolerates "
+                f"would drop from {had} to {have}"
             ),
             hint="add a voter first, or pass --force",
         )

@@ -10,7 +10,7 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused
-from dwd.base.units import first_few, format_bytes
+from dwd.base.units import counted, first_few, format_bytes
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetJob
@@ -84,8 +84,9 @@ class EmptyingKind:
         late = f"; writes from {first_few(pending)} may still arrive, so check again later" if pending else ""
         left = await listing.glance(bucket)
         verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
+        were = "was" if left.count == 1 else "were"
         newer = (
-            f"; {'' if left.whole else 'over '}{left.count:,} were written during the job and were kept"
+            f"; {'' if left.whole else 'over '}{left.count:,} {were} written during the job and {were} kept"
             if left.count
             else ""
         )
@@ -150,9 +151,10 @@ def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
 
 def _locked(ended: Progress) -> Conflict:
     named = f": {'; '.join(ended.locks)}" if ended.locks else ""
+    refused = counted(ended.refused, "version that is locked or hides", "versions that are locked or hide", commas=True)
     return Conflict(
         "emptying.locked",
-        f"deleted everything except {ended.refused:,} versions that are locked or hide locked versions{named}",
+        f"deleted everything except {refused} locked versions{named}",
         hint=(
             "run the job again after the locks expire, or remove legal holds and governance retention with an S3 "
             "client; see `dwctl compliance classes` for data class retention"

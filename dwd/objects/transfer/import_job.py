@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
@@ -116,7 +116,10 @@ def _conclude(job: RunningJob, target: str, tally: SweepProgress) -> None:
             f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
             hint="all other objects were copied; fix the cause and start the job again",
         )
-    same = f"{tally.objects - tally.kept:,} objects ({format_bytes(tally.bytes)}) are identical in {target}"
-    left = f"; {tally.kept:,} are newer in the target and were skipped: {named}" if tally.kept else ""
+    size = format_bytes(tally.bytes)
+    copied = counted(tally.objects - tally.kept, f"object ({size}) is", f"objects ({size}) are", commas=True)
+    same = f"{copied} identical in {target}"
+    newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
+    left = f"; {newer} skipped: {named}" if tally.kept else ""
     live = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
     job.conclude(same + live + left)

@@ -19,7 +19,7 @@ from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
-from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.base.units import DAY_SECONDS, counted, format_duration
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
@@ -243,5 +243,6 @@ def _blocker_text(following: MirrorStatus) -> str:
         parts.append(f"in sync as of {iso_date(following.in_step_ms)}")
     if following.tally.trouble_count:
         first = following.tally.troubles[0]
-        parts.append(f"{following.tally.trouble_count:,} objects cannot be copied, such as {first.key!r}: {first.why}")
+        objects = counted(following.tally.trouble_count, "object", commas=True)
+        parts.append(f"{objects} cannot be copied, such as {first.key!r}: {first.why}")
     return "; ".join(parts)

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from dataclasses import asdict
 
 from dwd.base.frozen import frozen
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket
 
@@ -25,7 +25,7 @@ class Count:
 
     def __str__(self) -> str:
         least = "" if self.whole else "more than "
-        return f"{least}{self.objects:,} objects, {format_bytes(self.bytes)}"
+        return f"{least}{counted(self.objects, 'object', commas=True)}, {format_bytes(self.bytes)}"
 
 
 async def count_some(bucket: RemoteBucket, prefix: str) -> Count:

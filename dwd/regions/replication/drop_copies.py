@@ -18,6 +18,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
+from dwd.base.units import counted
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.shard.replication.commands import Copy, DropCopies
@@ -102,8 +103,9 @@ class DropCopiesKind:
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
         if left := await self.copies(bucket):
+            copies = counted(left, "new copy", "new copies")
             raise Conflict(
-                "geo.copies_left", f"{left} new copies in bucket {bucket} arrived while the others were being dropped"
+                "geo.copies_left", f"{copies} in bucket {bucket} arrived while the others were being dropped"
             )
         await self._unknown.remove(bucket)
         job.conclude(f"this region has no copies of bucket {bucket}")

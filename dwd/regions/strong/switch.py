@@ -17,6 +17,7 @@ from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Replication
 from dwd.base.strong_buckets import Pact, PactState, not_offered
+from dwd.base.units import counted
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.shard.replication.entries import not_shared
 from dwd.meta.core.shard.strong.rows import PactMark
@@ -187,7 +188,7 @@ class Switch:
         behind = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
         owed = sum(one.operations for one in behind if one.region in pact.holders)
         if owed:
-            return f"it has {owed} changes to replicate; run `dwctl geo lag` there"
+            return f"it has {counted(owed, 'change')} to replicate; run `dwctl geo lag` there"
         return await self._unequal(pact) if federation.own.number in pact.holders else ""
 
     async def _unequal(self, pact: Pact) -> str:

@@ -15,6 +15,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.strong_buckets import Pact
+from dwd.base.units import counted
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
@@ -99,7 +100,7 @@ class UnusedVotes:
 
     def _described(self, pact: Pact) -> str:
         limit = f", and rejects new keys at {self._limit(pact)}" if self._limit(pact) else ""
-        return f"the strong bucket {pact.bucket} tracks {self._rows(pact)} deleted keys{limit}"
+        return f"the strong bucket {pact.bucket} tracks {counted(self._rows(pact), 'deleted key')}{limit}"
 
     def _limit(self, pact: Pact) -> int:
         """Returns 0 for a bucket to which neither the setting nor a quota applies."""

@@ -10,7 +10,7 @@ import typer
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, as_document
 from dwctl.tables import Column, Table, table, when
-from dwd.base.units import format_bytes, format_duration, natural
+from dwd.base.units import counted, format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import shards_pb2
@@ -149,7 +149,7 @@ def _facts(found: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
         return
     yield "leader", one.leader
     yield "voters", ", ".join(sorted(one.voters, key=natural)) + (" (pinned)" if found.pinned else "")
-    yield "size", f"{one.objects:,} objects, {format_bytes(one.bytes)}"
+    yield "size", f"{counted(one.objects, 'object', commas=True)}, {format_bytes(one.bytes)}"
     yield "load", f"{rate(load.reads)} reads/s, {rate(load.writes)} writes/s"
     yield "cost", f"{format_bytes(round(load.log_bytes))}/s of log, {load.processor:.2f} cores"
     yield "pressure", found.pressure

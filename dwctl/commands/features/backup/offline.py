@@ -158,7 +158,7 @@ class Opened:
         backups, findings = len(chain.manifests), [*census.findings.values(), *incomplete(chain)]
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
-        said = f"{verdict}: read {counted(backups, 'backup')} in {files} files ({format_bytes(size)})"
+        said = f"{verdict}: read {counted(backups, 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
         self._sink.value(document, said)
         return findings
 

@@ -13,6 +13,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.exits import Exit
+from dwd.base.units import counted
 from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
@@ -167,7 +168,7 @@ def _lines(info: RepositoryInfo) -> Iterator[str]:
         yield f"  fingerprint {info.fingerprint}"
         yield f"  owner       cluster {info.owner}"
     if info.lock_days:
-        yield f"  object lock {info.lock_days} days"
+        yield f"  object lock {counted(info.lock_days, 'day')}"
     yield from (f"  recipient   {one}" for one in info.recipients)
     yield from (f"  escrow      {one}" for one in info.escrows)
     for one in info.upkeep:

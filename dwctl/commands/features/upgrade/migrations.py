@@ -64,7 +64,7 @@ def _outcome(tried: upgrades_pb2.MigrationRehearsal) -> str:
     if not tried.groups:
         return "dry run: no pending migration processes rows, so there was nothing to test"
     return (
-        f"dry run: {tried.rows:,} rows in {counted(tried.groups, 'group')} took "
+        f"dry run: {counted(tried.rows, 'row', commas=True)} in {counted(tried.groups, 'group')} took "
         f"{format_duration(tried.seconds)} on copies; finalizing will take about "
         f"{format_duration(tried.estimated_seconds)}"
     )

@@ -16,7 +16,7 @@ from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.escaping import shell_word
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
-from dwd.base.units import first_few
+from dwd.base.units import counted, first_few
 
 app = typer.Typer(no_args_is_help=True, help="View node vulnerability scans, and build the offline advisory database.")
 
@@ -96,6 +96,7 @@ def build(
     with sink.steps() as step:
         step("reading the dump" + ", then querying NVD, which may take minutes" * nvd)
         built = asyncio.run(database_builder.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
-    text = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
+    advisories = counted(built.count, "advisory", "advisories", commas=True)
+    text = f"wrote {advisories} as of {when(built.as_of_unix_ms)} to {database}"
     sink.value({"database": str(database), **asdict(built)}, text)
     sink.note(f"next: dwctl security scan --db {shell_word(database)} --public-key {built.public_key}")

@@ -105,7 +105,7 @@ def _of_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
     if reply.unknown_shards:
         yield f"usage of {shards_named(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:
-        yield f"{reply.redundancy.blocks_degraded} blocks are not fully redundant"
+        yield f"{counted(reply.redundancy.blocks_degraded, 'block is', 'blocks are')} not fully redundant"
 
 
 def offset(seconds: float) -> str:

@@ -16,6 +16,7 @@ from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
+from dwd.base.units import counted
 from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import DeferredRepair
@@ -249,8 +250,8 @@ def _alarm(context: AdminContext, total: pb.HealStatusReply) -> None:
     total.violated = age_ms > total.objective_minutes * 60_000
     if total.violated:
         total.alarms.append(
-            f"{total.exposed} blocks are one failure away from being unreadable, the oldest for "
-            f"{age_ms // 60_000} min (objective: {total.objective_minutes} min)"
+            f"{counted(total.exposed, 'block is', 'blocks are')} one failure away from being unreadable, the oldest "
+            f"for {age_ms // 60_000} min (objective: {total.objective_minutes} min)"
         )
     total.alarms.extend(f"node {node.name or node.id} is not responding" for node in total.nodes if node.state != "up")
     if total.unknown_shards:

@@ -12,6 +12,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import ask_nodes
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, group_kind, hex_id
+from dwd.base.units import counted
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.core.membership import outstanding, pin_of, wanted
@@ -80,7 +81,11 @@ def _add_aim(made: pb.RaftReplica, status: GroupStatus, topology: Topology) -> N
     for node, what in left[:DOING_MAX]:
         member = members.get(node)
         learns = member is not None and member.member.role is MemberRole.LEARNER and not member.caught_up
-        behind = f", {max(0, status.last - member.match):,} entries behind" if member is not None and learns else ""
+        behind = (
+            f", {counted(max(0, status.last - member.match), 'entry', 'entries', commas=True)} behind"
+            if member is not None and learns
+            else ""
+        )
         info.append(f"{names.get(node) or hex_id(node)} {what}{behind}")
     made.doing = "; ".join(info) + (f"; and {len(left) - DOING_MAX} more" if len(left) > DOING_MAX else "")
 

@@ -20,6 +20,7 @@ from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, NodeId, ReplicaId, Term, group_kind, hex_id
+from dwd.base.units import counted
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -98,11 +99,13 @@ async def apply_recovery(
     waiting = [node for node in order.plan.nodes if node not in done]
     if waiting:
         await _prepare(context, order, waiting, names)
-        yield pb.RecoveryProgress(step=f"{len(order.plan.nodes)} nodes have saved the recovery plan")
+        yield pb.RecoveryProgress(
+            step=f"{counted(len(order.plan.nodes), 'node has', 'nodes have')} saved the recovery plan"
+        )
     for node in sorted(waiting, key=lambda n: (not order.on(n), n)):
         await _commit(context, order, node)
         carried = [one.group for one in order.on(node)]
-        what = f"resumes {len(carried)} groups" if carried else "continues"
+        what = f"resumes {counted(len(carried), 'group')}" if carried else "continues"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
     if gap := audit_gap(order):
         context.note_event(gap)  # it waits in the spool until the trail has a leader

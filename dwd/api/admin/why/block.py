@@ -8,7 +8,7 @@ from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.base.frozen import frozen
-from dwd.base.units import format_duration
+from dwd.base.units import counted, format_duration
 from dwd.blocks.healing.core.needs import BlockNeeds, Cause
 
 SERVING = frozenset({"active", "draining", "full", "read_only"})
@@ -79,7 +79,7 @@ def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]
     parked = next((parked for parked in snapshot.parked if parked.block == block.id), None)
     if parked is not None:
         again = format_duration(parked.again_seconds)
-        what = f"repair, which failed {parked.tries} times and retries in {again}: {parked.reason}"
+        what = f"repair, which failed {counted(parked.tries, 'time')} and retries in {again}: {parked.reason}"
         yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
     elif assessment is None or not block.is_readable(snapshot):
         return

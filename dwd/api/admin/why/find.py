@@ -20,6 +20,7 @@ from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
+from dwd.base.units import counted
 from dwd.cluster.survival.core.goals import GoalState
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
@@ -177,7 +178,8 @@ def _explain_bucket(
     served = [number for number in shards if snapshot.is_led(number)]
     status = "served" if len(served) == len(shards) else "not served" if not served else "partially served"
     if snapshot.degraded:
-        what = f"repair: {snapshot.degraded} blocks are degraded across the cluster, in this or other buckets"
+        degraded = counted(snapshot.degraded, "block is degraded", "blocks are degraded")
+        what = f"repair: {degraded} across the cluster, in this or other buckets"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
     about = (subjects.bucket(name),)
     return Explanation(id=name, what="bucket", standing=status, reasons=(*reasons, *jobs), subjects=about)
@@ -192,12 +194,12 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
     waiting = [found for one in worst_first if (found := tuple(group.reasons(snapshot, one)))]
     reasons += (reason for found in waiting[:GROUPS_MAX] for reason in found)
     if more := len(waiting[GROUPS_MAX:]):
-        reasons.append(Reason(about=f"each of {more:,} more groups", waits_for="a member", next="dwctl raft status"))
+        reasons.append(Reason(about=_each_of(more, "group"), waits_for="a member", next="dwctl raft status"))
     for found_device in snapshot.devices:
         if found_device.state != "unreachable":  # its node is named above
             reasons += device.reasons(snapshot, found_device)
     if snapshot.degraded:
-        what = f"{snapshot.degraded} blocks to be repaired"
+        what = f"{counted(snapshot.degraded, 'block')} to be repaired"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
     elif snapshot.degraded is None:
         what = (
@@ -225,7 +227,9 @@ async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> 
         for aim, assessment in short[:NAMED_MAX]
     ]
     if more := len(short) - len(found):
-        found.append(
-            Reason(about=f"each of {more} more buckets", waits_for="its survival goal", next="dwctl topology goals")
-        )
+        found.append(Reason(about=_each_of(more, "bucket"), waits_for="its survival goal", next="dwctl topology goals"))
     return tuple(found)
+
+
+def _each_of(more: int, what: str) -> str:
+    return f"1 more {what}" if more == 1 else f"each of {more:,} more {what}s"

@@ -47,6 +47,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, Criticality, Goal, Policy, Tier, tier_name
 from dwd.base.settings.declaration import TIER
+from dwd.base.units import counted
 from dwd.blocks.placement.core.domains import Domains, Survived, keeps, spread, survived
 from dwd.blocks.placement.core.profiles import COPIES_MAX, Kind, Profile, parse_profile
 
@@ -221,7 +222,7 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
     of_whom = f"{tier_name(tier)}{'' if policy.tier else ' (cluster default)'}"
     reasons = [
         f"tier {of_whom} and criticality {policy.criticality.name.lower()}: must survive {_losses(wanted)}",
-        f"{domains}: {at_hand} failure domains{', the devices of the only node' if one_node else ''}",
+        f"{domains}: {counted(at_hand, 'failure domain')}{', the devices of the only node' if one_node else ''}",
     ]
     rows = [
         parse_profile(name)

@@ -20,7 +20,7 @@ from dwd.blocks.placement.core.movement import Movement, Survival
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.cluster.decommission.core import quorum
-from dwd.cluster.decommission.core.facts import Facts
+from dwd.cluster.decommission.core.facts import Facts, group_label
 from dwd.cluster.decommission.core.goals import broken_goals
 from dwd.cluster.decommission.core.quorum import GroupChange
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -251,7 +251,8 @@ def _lines(
     for change in voting[:LISTED_MAX]:
         heirs = ", ".join(facts.name_of(heir) for heir in change.takes_over)
         told = f"{heirs} becomes a voter" if heirs else "no replacement voter"
-        yield f"{change.name}: {told}; {quorum.voters(change.voters_after)} after, {change.voters_before} now"
+        after = quorum.voters(change.voters_after)
+        yield f"{group_label(change.group)}: {told}; {after} after, {change.voters_before} now"
     if len(voting) > LISTED_MAX:
         yield f"and {len(voting) - LISTED_MAX} more groups"
     for found in survivals:

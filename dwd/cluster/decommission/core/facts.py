@@ -19,7 +19,13 @@ from dwd.raft.core.types import Configuration
 
 
 def group_name(group: GroupId) -> str:
-    return "control" if group == CONTROL_GROUP else f"group {group}"
+    """Names a group in a sentence."""
+    return "the control group" if group == CONTROL_GROUP else f"group {group}"
+
+
+def group_label(group: GroupId) -> str:
+    """Names a group in a table cell, or as the label of a line."""
+    return "control" if group == CONTROL_GROUP else group_name(group)
 
 
 @frozen

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
-from dwd.base.units import first_few
+from dwd.base.units import counted, first_few
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeStanding
@@ -112,4 +112,4 @@ NAMED_MAX = 4
 
 def listed(names: list[str]) -> str:
     more = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more groups" if more > 0 else "")
+    return ", ".join(names[:NAMED_MAX]) + (f" and {counted(more, 'more group')}" if more > 0 else "")

@@ -185,7 +185,8 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
     if wish.keeps_gap and (left := ledger.gap_left_seconds(seen.now_ms, rules.gap_seconds)):
         return wish.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
     budget = daily_budget(sum(shard.objects for shard in seen.shards), rules.budget_share)
-    spending = f"moves about {wish.keys:,} keys; {ledger.spent(seen.now_ms):,} of the daily budget of {budget:,} used"
+    keys = counted(wish.keys, "key", commas=True)
+    spending = f"moves about {keys}; {ledger.spent(seen.now_ms):,} of the daily budget of {budget:,} used"
     if not ledger.allows(wish.keys, budget, seen.now_ms):
         return wish.noting(spending, Hold.BUDGET)
     return wish.noting(spending, Hold.DRY_RUN if rules.dry_run else None)

@@ -18,7 +18,7 @@ from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, V
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.replication import Consistency
-from dwd.base.units import first_few, format_bytes
+from dwd.base.units import counted, first_few, format_bytes
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost, hold_name
 from dwd.features.backup.capture.pace import Pace
@@ -170,7 +170,8 @@ class RunKind:
         if found.unsaved:
             loss = kept.value.loss
             names = f", such as {loss.names}" if loss else ""
-            message = f"backup {found.id} is missing the data of {found.unsaved:,} unreadable versions{names}"
+            unsaved = counted(found.unsaved, "unreadable version", commas=True)
+            message = f"backup {found.id} is missing the data of {unsaved}{names}"
             if loss is None or loss.found_by == job.id:
                 raise Corrupt(
                     "backup.incomplete", message, hint="repair or delete these versions, then run the backup again"
@@ -178,7 +179,9 @@ class RunKind:
             job.conclude(f"As in the previous run, {message}.{caveat}")
             return
         held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
-        job.conclude(f"Backup {found.id} contains {found.versions} versions ({held}); {added} written.{caveat}")
+        job.conclude(
+            f"Backup {found.id} contains {counted(found.versions, 'version')} ({held}); {added} written.{caveat}"
+        )
 
     def _of_strong_buckets(self, bucket: str) -> str:
         """A majority of regions acknowledges a strong write, and this region need not be among them."""

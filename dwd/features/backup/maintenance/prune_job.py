@@ -23,7 +23,7 @@ import structlog
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import (
     PRUNE_KIND,
@@ -289,7 +289,7 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
     async for marks in batches(target.files(CONDEMNED)):
         await in_rounds([mark.path for mark in marks], lift, job.report)
     left = f"; the target refused to delete {locked} more, which a later prune will retry" if locked else ""
-    return f"deleted {deleted} files ({format_bytes(freed)}){left}"
+    return f"deleted {counted(deleted, 'file')} ({format_bytes(freed)}){left}"
 
 
 async def _require_held_readable(repository: Repository) -> None:

@@ -9,6 +9,7 @@ from typing import Any, LiteralString, TypeVar
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
+from dwd.base.units import counted
 from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
 from dwd.features.backup.repository.chain import REACHED, Chain, marked_ends, read_chain, read_link
 from dwd.features.backup.repository.core.damage import damaged, missing, unlisted
@@ -59,7 +60,11 @@ async def unwatched() -> None:
 def incomplete(chain: Chain) -> list[str]:
     """Returns a finding for each policy whose newest backup lacks bytes that the cluster could not read."""
     newest = {one.policy: one for one in chain.manifests}.values()
-    return [f"{one.id} is missing the data of {one.unsaved:,} unreadable versions" for one in newest if one.unsaved]
+    return [
+        f"{one.id} is missing the data of {counted(one.unsaved, 'unreadable version', commas=True)}"
+        for one in newest
+        if one.unsaved
+    ]
 
 
 async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:

@@ -138,7 +138,8 @@ class _Verification:
             await self._job.report(total=size)
             await self._read(repository, scan)
         said = (
-            f"{counted(len(chain.manifests), 'backup')} in {files} files ({format_bytes(size)})" + ", all read" * deep
+            f"{counted(len(chain.manifests), 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
+            + ", all read" * deep
         )
         if scan.findings and not await repository.target.exists(RESERVE):
             gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]

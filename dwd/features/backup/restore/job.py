@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import lost_ends
@@ -159,8 +159,9 @@ class RestoreKind:
         await self._keep(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
         await history.trim(self._dr)
         if proof.unsaved:
+            unsaved = counted(proof.unsaved, "version that was", "versions that were", commas=True)
             message = (
-                f"restored everything except {proof.unsaved:,} versions that were unreadable at backup time, "
+                f"restored everything except {unsaved} unreadable at backup time, "
                 f"such as {', '.join(proof.unsaved_names)}"
             )
             raise Corrupt(

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
 from dwd.base.ids import Stamp, job_name
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import counted, format_bytes, format_duration
 from dwd.base.versions import Versioning
 from dwd.features.backup.core.saved import SavedBlock, Scope
 from dwd.features.backup.restore.core.items import Item, check_name, fitted, look_alike
@@ -107,7 +107,7 @@ def require_restorable(view: ControlView, bucket: str) -> None:
 def shortened(notes: Sequence[str]) -> tuple[str, ...]:
     """Truncates the notes to fit into a plan or a record."""
     more = len(notes) - NOTES_MAX
-    return (*notes[:NOTES_MAX], f"and {more:,} more notes") if more > 0 else tuple(notes)
+    return (*notes[:NOTES_MAX], f"and {counted(more, 'more note', commas=True)}") if more > 0 else tuple(notes)
 
 
 async def _survey(source: Source) -> _Survey:
@@ -183,7 +183,7 @@ async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
     except TimeoutError:
         return (
             (
-                f"no time estimate: could not read {len(found.sample)} blocks from the repository in "
+                f"no time estimate: could not read {counted(len(found.sample), 'block')} from the repository in "
                 f"{SURVEY_SECONDS:.0f} s"
             ),
         )

@@ -9,7 +9,7 @@ from pathlib import Path
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_ms, stamp_of
-from dwd.base.units import KIB, format_bytes
+from dwd.base.units import KIB, counted, format_bytes
 from dwd.features.backup.catalogue.entries import policies, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named, require_repo
 from dwd.features.backup.context import DrContext
@@ -107,12 +107,16 @@ async def restore_into(
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
         await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
     proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
-    left_out = f"; {proof['left_out']:,} conflict records are not restored" if proof["left_out"] else ""
+    left_out = (
+        f"; {counted(proof['left_out'], 'conflict record is', 'conflict records are', commas=True)} not restored"
+        if proof["left_out"]
+        else ""
+    )
     drill.check(
         "every version read back from the devices matches its checksum in the backup",
         not (proof["spared"] or proof["kept"])
         and (replays or proof["proven"] + proof["left_out"] == manifest.versions),
-        f"{proof['proven']:,} versions, {format_bytes(proof['proven_bytes'])}{left_out}",
+        f"{counted(proof['proven'], 'version', commas=True)}, {format_bytes(proof['proven_bytes'])}{left_out}",
     )
     if not left_out:
         whose, root = ("archive's", proof["saved_root"]) if replays else ("manifest's", manifest.content_root)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.escaping import shell_word
+from dwd.base.units import counted
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.interpreter import TEXT_BYTES_MAX, failed, in_doubt
 from dwd.features.runbooks.core.model import Action, Entry, Reply, State, clipped
@@ -43,8 +44,8 @@ def next_move(entry: Entry, job: str) -> str:
     """Returns what a person has to do for the step to go on, if anything."""
     want, place = wanted(entry), f"--step {shell_word(entry.path)}"
     if want == APPROVAL:
-        missing = entry.input["count"] - len(entry.replies)
-        return f"{missing} more with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
+        missing = counted(entry.input["count"] - len(entry.replies), "more operator")
+        return f"{missing} with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
         return f"answer with: dwctl runbook answer {job} {'|'.join(map(shell_word, choices(entry))) or 'TEXT'} {place}"
     if is_handed_out(entry):

@@ -11,6 +11,7 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
+from dwd.base.units import counted
 from dwd.features.sql.core.errors import Failure
 
 USER_WAITING_MAX = 64
@@ -41,7 +42,7 @@ class QueryQueue:
         """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
         own = len(self._lines.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
-            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {own} of them are yours")
+            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {_yours(own)}")
         turn = asyncio.Event()
         self._lines.setdefault(user, deque()).append(turn)
         try:
@@ -61,7 +62,8 @@ class QueryQueue:
                 await turn.wait()
         except TimeoutError:
             if not turn.is_set():
-                running = f"this node is running {self.running} queries, and {self._held[user]} of them are yours"
+                queries = counted(self.running, "query", "queries")
+                running = f"this node is running {queries}, and {_yours(self._held[user])}"
                 raise Failure.BUSY.error(f"no query slot became free within {seconds:g} s: {running}") from None
 
     def _give_turns(self) -> None:
@@ -80,3 +82,7 @@ class QueryQueue:
         self._lines[user].remove(turn)
         if not self._lines[user]:
             del self._lines[user]
+
+
+def _yours(number: int) -> str:
+    return counted(number, "of them is yours", "of them are yours")

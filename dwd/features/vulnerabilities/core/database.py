@@ -93,9 +93,10 @@ def consult(
         doubts.append(f"the database was built without NVD, so it does not cover {first_few(lacking, 10)}")
     if head.by_cpe_only and any(one.cpe in head.products for one in components):
         doubts.append("the database lacks CVEs that have no CPE; rebuild it with this release")
+    total = counted(head.count, "advisory", "advisories", commas=True)
     return AdvisorySet(
         advisories=tuple(from_json(Advisory, one) for one in kept),
-        sources=(f"a database of {head.count:,} advisories as of {format_time(head.as_of_unix_ms)}, {age} old",),
+        sources=(f"a database of {total} as of {format_time(head.as_of_unix_ms)}, {age} old",),
         doubts=tuple(doubts),
         database_unix_ms=0 if is_future else head.as_of_unix_ms,
     )

@@ -46,10 +46,10 @@ async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: TierNode
     with pytest.raises(Conflict, match="GLACIER"):
         await storage_classes.check_unused(later, "far")
     await storage_classes.set_storage_class(later, "GLACIER", "", by="ann")
-    with pytest.raises(Conflict, match="1 blocks"):
+    with pytest.raises(Conflict, match="1 block in use"):
         await storage_classes.check_unused(later, "far")
     await tiered.service.delete(ADMIN, "bkt", "k", deadline=soon())
-    with pytest.raises(Conflict, match="1 blocks pending deletion"):
+    with pytest.raises(Conflict, match="1 block pending deletion"):
         await storage_classes.check_unused(later, "far")
     await tiered.settle()
     with pytest.raises(Busy, match="in transit"):

@@ -282,7 +282,7 @@ def test_a_scrub_ends_without_a_device_that_is_given_up_meanwhile() -> None:
         world.lose(4)
         row = await cluster.over(job, seconds=60)
         assert row.state is JobState.DONE
-        assert row.result.endswith("1 devices were lost or retired during the scrub")
+        assert row.result.endswith("1 device was lost or retired during the scrub")
 
     on_cluster(body)
 

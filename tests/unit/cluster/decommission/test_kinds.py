@@ -166,7 +166,7 @@ def test_a_blocker_names_the_groups_that_the_node_is_still_a_member_of() -> None
         await until_blocked(cluster, job, "n5 to leave group 1, group 2")
         for members in world.members.values():
             members.clear()
-        await until_blocked(cluster, job, "a leader for control, group 1, group 2")
+        await until_blocked(cluster, job, "a leader for the control group, group 1, group 2")
 
     on_cluster(body)
 

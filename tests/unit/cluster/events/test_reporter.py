@@ -85,7 +85,7 @@ async def test_election_is_told_after_its_cause_when_the_former_leader_died(benc
     bench.win(range(3))
     assert await bench.run(8) == []
     bench.topology = topology(node_row(1), node_row(2, liveness=Liveness.DOWN))
-    assert await bench.run(1) == ["n1 took over control and shards 1, 2 from n2"]
+    assert await bench.run(1) == ["n1 took over the control group and shards 1, 2 from n2"]
     assert bench.sent[0].causes[0] == Cause(about="node/n2", kinds=("node.down",))
     assert bench.sent[0].about == ("node/n1", "node/n2", "group/0", "group/1", "group/2")
 
@@ -112,7 +112,7 @@ async def test_election_blames_the_failover_when_the_former_leader_was_switched_
 async def test_elections_are_told_apart_by_who_led_before(bench: Bench) -> None:
     bench.win(range(1), NO_NODE)
     bench.win(range(1, 7), HERE)
-    assert await bench.run(9) == ["n1 was elected leader of control", "n1 was reelected leader of 6 shards"]
+    assert await bench.run(9) == ["n1 was elected leader of the control group", "n1 was reelected leader of 6 shards"]
 
 
 async def test_ten_thousand_elections_make_ten_events(bench: Bench) -> None:

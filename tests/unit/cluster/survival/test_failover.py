@@ -129,7 +129,7 @@ async def test_cancelling_takes_the_node_back_when_nobody_takes_over() -> None:
     at.refusing = True
     job = await at.start("failover.node", {"node": "n1"})
     await asyncio.sleep(20)
-    assert "another voter to take over control, group 1" in at.cluster.job(job).blocker
+    assert "another voter to take over the control group, group 1" in at.cluster.job(job).blocker
     at.apply(AskJob(job=job, wish=JobWish.CANCEL))
     await at.cluster.over(job)
     assert not doors(at)
@@ -164,7 +164,14 @@ async def test_a_relieved_node_is_spared_for_a_while_and_is_the_last_resort() ->
     ("places", "stored", "down", "kind", "arguments", "refusal"),
     [
         (("a", "a", "a"), "replica-3", (), "zone", {"zone": "a"}, "zone a is the only zone"),
-        (("a", "a", "b"), "replica-3", (), "zone", {"zone": "a"}, "control, group 1, group 2 would have no quorum"),
+        (
+            ("a", "a", "b"),
+            "replica-3",
+            (),
+            "zone",
+            {"zone": "a"},
+            "the control group, group 1, group 2 would have no quorum",
+        ),
         (("a", "b", "c"), "replica-3", (2,), "node", {"node": "n1"}, "would have no quorum"),
         (("a", "b", "c"), "none", (), "node", {"node": "n1"}, "it stores the last copies"),
         (THREE_ZONES, "rs-4-1", (), "zone", {"zone": "z2"}, "blocks with profile rs-4-1 would be unreadable"),

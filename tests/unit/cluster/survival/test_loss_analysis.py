@@ -100,7 +100,7 @@ async def test_a_goal_is_kept_until_a_node_is_down_and_then_at_risk() -> None:
     )
     assert verdict(at, Goal.NODE).state is GoalState.KEPT
     at.down(3)
-    assert "control would have no quorum without zone" in verdict(at, Goal.ZONE).reason
+    assert "the control group would have no quorum without zone" in verdict(at, Goal.ZONE).reason
     at.down(1, 2)
     assert verdict(at, Goal.DEVICE).reason == "its metadata has no quorum"
 
@@ -131,8 +131,8 @@ async def test_a_goal_is_at_risk_while_the_layout_proves_nothing(stock: BlockCou
         (THREE_ZONES, Goal.ZONE, "auto", ""),
         (THREE_ZONES, Goal.ZONE, "rs-4-1", "rs-4-1 does not survive the loss of zone"),
         (THREE_ZONES, Goal.DEVICE, "none", "none does not survive the loss of device"),
-        (("a", "b", "a", "b"), Goal.ZONE, "replica-3", "control would have no quorum without zone a"),
-        (("a",), Goal.NODE, "auto", "control would have no quorum without node n1"),
+        (("a", "b", "a", "b"), Goal.ZONE, "replica-3", "the control group would have no quorum without zone a"),
+        (("a",), Goal.NODE, "auto", "the control group would have no quorum without node n1"),
         (("a/1", "a/1", "a/1", "a/2", "a/2", "a/3", "a/3"), Goal.RACK, "auto", ""),
         (("a/1", "a/1", "a/2", "a/2"), Goal.RACK, "auto", "without rack"),
     ],

@@ -158,7 +158,7 @@ async def test_time_in_a_pause_is_no_soak() -> None:
     ("flaws", "text"),
     [
         (Flaws(never_starts={"n3"}), "n3 failed: it never got ready"),
-        (Flaws(never_catches_up={"n3"}), "n3 is behind in control"),
+        (Flaws(never_catches_up={"n3"}), "n3 is behind in the control group"),
         (Flaws(loses_device={"n3"}), "device d of n3 is failed"),
         (Flaws(never_heals={"n3"}), "repair is pending for 1 block"),
     ],

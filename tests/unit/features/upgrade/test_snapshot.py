@@ -51,7 +51,7 @@ def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> Cluste
 
 def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_returned() -> None:
     early = seen(told(N1, leads=True), told(N2, leads=False, applied=5))
-    assert not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in control, group 1"
+    assert not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in the control group, group 1"
     later = seen(told(N1, leads=True, applied=20, short=3), told(N2, leads=False))
     assert not not_caught_up(later, later.nodes["n2"], early.commits())
     assert (not_healthy(later), not_redundant(later, 3)) == ("", "")
@@ -61,7 +61,7 @@ def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_return
 def test_nothing_counts_as_well_that_nobody_has_told() -> None:
     snapshot = seen(None, told(N2, leads=False))
     assert not_healthy(snapshot) == "no response from n1"
-    assert not_healthy(snapshot, apart={"n1"}) == "no leader for control, group 1"
+    assert not_healthy(snapshot, apart={"n1"}) == "no leader for the control group, group 1"
     assert "some shards have not reported" in not_redundant(snapshot)
 
 

@@ -103,8 +103,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     uploads: Any = answer(cluster.machines[owner("u")].tx, ListUploads(bucket="bkt"))
     assert uploads.uploads == ()
     assert (
-        row.result.replace("about ", "")
-        == "deleted 5 objects in bucket bkt; 1 were written during the job and were kept"
+        row.result.replace("about ", "") == "deleted 5 objects in bucket bkt; 1 was written during the job and was kept"
     )
 
 

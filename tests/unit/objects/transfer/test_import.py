@@ -121,7 +121,7 @@ async def test_newer_objects_stay_unless_all_are_to_be_replaced(sides: TwoSides)
     await fill(sides.near, {"new": b"newer"})
     job = await carry_out(ImportKind(sides), ARGUMENTS)
     assert await held(sides.near) == {"old": b"theirs", "new": b"newer"}
-    assert "1 are newer in the target and were skipped: 'new'" in job.result
+    assert "1 is newer in the target and was skipped: 'new'" in job.result
     await carry_out(ImportKind(sides), {**ARGUMENTS, "replace": "all"})
     assert await held(sides.near) == {"old": b"theirs", "new": b"theirs"}
 
@@ -152,7 +152,7 @@ async def test_copy_that_was_written_to_since_stays_though_its_metadata_were_kep
     await fill(sides.near, {"k": b"ours"}, replace(said, user={**said.user, **now}))
     job = await carry_out(ImportKind(sides), ARGUMENTS)
     assert await held(sides.near) == {"k": b"ours"}
-    assert "1 are newer in the target and were skipped: 'k'" in job.result
+    assert "1 is newer in the target and was skipped: 'k'" in job.result
 
 
 async def test_copy_that_was_edited_since_stays_though_its_metadata_tell_of_no_change(sides: TwoSides) -> None:

@@ -105,7 +105,7 @@ async def test_lag_grows_while_something_cannot_be_copied(sides: TwoSides) -> No
     following = decode_status(job.cursor)
     lags.append(following.lag_seconds(clock.unix_ms()))
     assert lags == [1200.0]
-    assert "1 objects cannot be copied, such as 'b': not yours" in job.blockers[-1]
+    assert "1 object cannot be copied, such as 'b': not yours" in job.blockers[-1]
     assert MirrorStatus().lag_seconds(clock.unix_ms()) is None
 
 

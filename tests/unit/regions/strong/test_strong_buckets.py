@@ -129,7 +129,7 @@ async def test_a_pact_waits_for_earlier_writes_and_shards_refuse_who_has_not_hea
     await us.put("k", b"earlier")
     with monkeypatch.context() as hurried:
         hurried.setattr(bucket_regions, "SWITCH_SECONDS", 0)
-        assert "us: it has 1 changes to replicate" in (await configure(eu, consistency="strong")).strong.waits_for
+        assert "us: it has 1 change to replicate" in (await configure(eu, consistency="strong")).strong.waits_for
     with pytest.raises(Unavailable, match="turned on or off"):
         await eu.put("k", b"too early")
     lose(world, type(None))

@@ -151,7 +151,8 @@ def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
     for device in facts.devices:
         if device.unscrubbed_days > SCRUB_PERIODS_MAX * facts.scrub_period_days:
             began = f"the last scrub of device {device.id} started {device.unscrubbed_days:.0f} days ago"
-            evidence = f"{began}; the scrub period is {facts.scrub_period_days:g} days"
+            period = "1 day" if facts.scrub_period_days == 1 else f"{facts.scrub_period_days:g} days"
+            evidence = f"{began}; the scrub period is {period}"
             yield warning(device.node, evidence, f"dwctl scrub start --device {device.id}")
 
 

@@ -17,7 +17,7 @@ from typing import TypeAlias
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.units import KIB, MIB
+from dwd.base.units import KIB, MIB, counted
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import PARAMETERS_MAX
 
@@ -213,7 +213,7 @@ def spread(formats: tuple[bool, ...], count: int) -> tuple[bool, ...]:
     if len(formats) <= 1:
         return (formats or (False,)) * count
     if len(formats) != count:
-        raise violation(f"Bind supplies {len(formats)} formats for {count} parameters or columns")
+        raise violation(f"Bind supplies {counted(len(formats), 'format')} for {count} parameters or columns")
     return formats
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 
 from dwd.base.errors import DwError
-from dwd.base.units import KIB, format_bytes
+from dwd.base.units import KIB, counted, format_bytes
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.core.typed_values import float_of
@@ -41,7 +41,9 @@ _ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)',
 def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
     """Returns the values by their numbers. Raises InvalidArgument, which never repeats a value."""
     if len(bind.values) < len(oids):
-        raise violation(f"Bind supplies {len(bind.values)} parameters, but the statement requires {len(oids)}")
+        raise violation(
+            f"Bind supplies {counted(len(bind.values), 'parameter')}, but the statement requires {len(oids)}"
+        )
     values: dict[str, Value] = {}
     room, array_bytes = ELEMENTS_MAX, 0
     for index, (raw, binary) in enumerate(zip(bind.values, spread(bind.binary_values, len(bind.values)), strict=True)):

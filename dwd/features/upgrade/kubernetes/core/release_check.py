@@ -13,6 +13,7 @@ from dataclasses import replace
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
 from dwd.base.installation import Fitness
 from dwd.base.json_form import from_json, to_json
+from dwd.base.units import counted
 from dwd.features.upgrade.kubernetes.core.objects import Document, daemon_of, named, unix_ms_of
 
 PREFIX = "examine-"
@@ -86,7 +87,7 @@ def report(fitness: Fitness) -> bytes:
     shown, rest = len(faults), list[str]()
     while len(text := to_json(replace(fitness, faults=(*faults[:shown], *rest)))) > REPORT_BYTES_MAX and shown:
         shown -= 1
-        rest = [f"and {len(faults) - shown} more problems"]
+        rest = [f"and {counted(len(faults) - shown, 'more problem')}"]
     return text
 
 

@@ -13,6 +13,7 @@ from dwd.base.errors import NotFound, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
+from dwd.base.units import counted
 from dwd.features.upgrade.kubernetes.core.objects import DAEMON, PREPARE, Document, Pod, StatefulSet
 
 
@@ -29,7 +30,7 @@ def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: R
     if ordinal >= found.replicas:
         raise NotFound(
             "kubernetes.scaled_away",
-            f"the StatefulSet has {found.replicas} replicas, so {found.name}-{ordinal} has no pod",
+            f"the StatefulSet has {counted(found.replicas, 'replica')}, so {found.name}-{ordinal} has no pod",
             hint=f"increase `replicas`, or run `dwctl node remove {found.name}-{ordinal}`",
         )
     others = sorted(number for number, pod in pods.items() if number != ordinal and pod.release != release)

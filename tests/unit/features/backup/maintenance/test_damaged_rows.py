@@ -31,7 +31,7 @@ async def test_runs_and_the_archive_go_on_when_a_row_is_damaged(
     await keep.retain(continuous=True)
     await keep.put("bad", b"small")
     await keep.put("good")
-    assert "1 unreadable versions, such as apples/'bad'" in (await keep.node.run("backup.run", policy="p")).error
+    assert "1 unreadable version, such as apples/'bad'" in (await keep.node.run("backup.run", policy="p")).error
     await keep.put("bad too", b"small")
     view = await (await keep.reader()).view_at(await keep.ship("later"))
     found = {one.name.key: one.unsaved async for one in view.versions()}

@@ -58,7 +58,7 @@ async def test_all_else_is_saved_and_the_loss_named_when_a_block_is_unreadable(s
     await archiving(site)
     assert "'bad'" in (await status(site, lambda one: one.alarms and one.rpo_seconds)).alarms[0]
     assert "CANNOT BE RESTORED: 1" in await fresh.plan()
-    assert "1 unreadable versions, such as photos/'bad'" in (await site.node.run("backup.run", policy="all")).error
+    assert "1 unreadable version, such as photos/'bad'" in (await site.node.run("backup.run", policy="all")).error
     async with fresh.halted_restore() as job:
         with pytest.raises(Unavailable):
             await fresh.get("bad")
