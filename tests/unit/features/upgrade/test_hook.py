@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock
@@ -47,6 +48,21 @@ async def test_exit_code_decides_whether_it_is_called_again_and_its_output_is_in
 async def test_hook_is_told_when_the_request_expires(tmp_path: Path) -> None:
     await call(tmp_path, 'echo "$SWITCH_EXPIRES" > told')
     assert int((tmp_path / "told").read_text()) == CLOCK.unix_ms() // 1000 + 10
+
+
+@pytest.mark.parametrize(("expires", "code"), [({}, 0), ({"SWITCH_EXPIRES": "1"}, 75)])
+def test_example_hook_switches_unless_the_request_has_expired(
+    tmp_path: Path, expires: dict[str, str], code: int
+) -> None:
+    """A runner of release 1.1 does not set the variable."""
+    page = (Path(__file__).parents[4] / "docs/how-to/manual-upgrades.md").read_text()
+    example = page[page.index("# dwd-switch NODE") :].partition("```")[0]
+    for name, script in {"ssh": 'exec sh -c "$4"', "sudo": "echo switched", "hook": example}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o700)
+    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", **expires}
+    done = subprocess.run([tmp_path / "hook", "n2", "2.0.0", "h"], env=environment, capture_output=True, check=False)
+    assert (done.returncode, b"switched" in done.stdout) == (code, not code)
 
 
 async def test_hook_is_not_started_when_the_runner_stalls_after_confirming_its_lease() -> None:
