@@ -51,7 +51,7 @@ OWN_ACTIONS = frozenset(
     f"{source}:{name}"
     for source, names in {
         "audit": "ActsLost ActsMayBeLost ReplicaWrong SealedRecordsLost SegmentExpired TrailRestarted",
-        "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged",
+        "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
         "console": "SignIn SignOut",
         "kubernetes": "InvitePod",
         "node": "RecoverIdentity",

@@ -7,6 +7,7 @@ either from running makes it "not assessed".
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Awaitable, Iterator, Mapping
 from dataclasses import replace
 from typing import TypeVar
@@ -38,6 +39,8 @@ OUTAGE_MS = 900_000
 """All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
 STATE_CHANGED, SELF_TEST = "compliance:StateChanged", "compliance:SelfTest"
+STATE_CONFIRMED = "compliance:StateConfirmed"
+"""One event for a whole scope. Its `after` is a JSON object with the state of each check."""
 _SWITCHED_OFF = violation(
     "the framework was disabled by a direct database edit",
     "find out who made the edit, then run `dwctl compliance enable` again",
@@ -53,6 +56,8 @@ class Assessor:
         self._checks, self._meta, self._clock, self._audit = checks, meta, clock, audit
         self.store = CheckStore(meta=meta, clock=clock)
         self._lock = asyncio.Lock()
+        self._logged: dict[Scope, tuple[int, int]] = {}
+        """The times of this process's last successful write and last confirmation."""
 
     async def probe(self, check: CheckId, scope: Scope) -> CheckFinding | None:
         """Never raises."""
@@ -86,6 +91,7 @@ class Assessor:
             if old := await self.store.find(scope):
                 now = self._clock.unix_ms()
                 await self.store.write(scope, old, None)
+                self._logged.pop(scope, None)
                 self._log_gap(old, now)
                 for one in old.value.current(now):
                     self._audit.note(
@@ -97,13 +103,19 @@ class Assessor:
         before = _by_check(old, now)
         standings = tuple(_dated(one, before, now) for one in found)
         status = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
-        if old is None or old.value.standings != status.standings or now - old.value.looked_ms >= CONFIRM_MS:
+        written_ms, confirmed_ms = self._logged.get(scope, (0, now))
+        # The events of another process's write may be lost, and a write that failed here may have committed.
+        confirm = old is not None and (old.value.looked_ms != written_ms or now - confirmed_ms >= RETEST_MS)
+        if confirm or old is None or old.value.standings != standings or now - old.value.looked_ms >= CONFIRM_MS:
             changed = [one for one in status.standings if _differs(before.get(one.check), one)]
             await self.store.write(scope, old, status, *_events(changed, before))
             self._log_gap(old, now)
             for one in changed:
                 was = before[one.check].state if one.check in before else ""
                 self._audit.note(replace(_event(STATE_CHANGED, one, now), before=was))
+            if old and confirm:
+                self._audit.note(_confirmation(status, max(now, old.value.looked_ms + 1)))
+            self._logged[scope] = now, now if confirm else confirmed_ms
         return status
 
     def _log_gap(self, old: Kept[ScopeStatus] | None, now_ms: int) -> None:
@@ -181,6 +193,18 @@ def _events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -
             yield RecordEvent(kind="compliance.violated", text=text, about=about, severity=Severity.WARNING)
         elif was and one.state is not State.VIOLATED:
             yield RecordEvent(kind="compliance.mended", text=f"{what} is no longer violated", about=about)
+
+
+def _confirmation(status: ScopeStatus, at_ms: int) -> AuditEvent:
+    return AuditEvent(
+        at_ms=at_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.OK,
+        action=STATE_CONFIRMED,
+        bucket=status.scope.bucket,
+        target=f"{status.scope.framework}/",
+        after=json.dumps({one.check: one.state for one in status.standings}),
+    )
 
 
 def _event(action: str, one: CheckStatus, now_ms: int) -> AuditEvent:

@@ -3,36 +3,43 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import aclosing, suppress
 from dataclasses import replace
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, NotFound, Unavailable
-from dwd.base.formats.audit.events import Kind
+from dwd.base.formats.audit.events import AuditEvent, Kind
 from dwd.base.formats.compliance import CheckId, Scope, State
 from dwd.base.frozen import frozen
+from dwd.base.ids import stamp_ms
+from dwd.base.units import format_time
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.wiring import retention_context
-from dwd.features.compliance.enforcement.assessor import RETEST_MS, SELF_TEST, STATE_CHANGED
+from dwd.features.compliance.enforcement.assessor import RETEST_MS, SELF_TEST, STATE_CHANGED, STATE_CONFIRMED
 from dwd.features.compliance.enforcement.check_store import CheckStore, folder_of
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.enforcement.core.history import Entry, StatePeriod
-from dwd.features.compliance.reports.core.comparison import Change, corrections
+from dwd.features.compliance.reports.core.comparison import UNCONFIRMED, Change, corrections
 from dwd.features.compliance.reports.core.report import Period
 from dwd.features.context import FeatureContext
 
 SEARCH_SECONDS = 30.0
 """The limit for each of the two searches. The archive has no index, so years of it can take much longer."""
 _UNREADABLE = (Unavailable, DeadlineExceeded, Corrupt, NotFound)
+_DOUBTED = (
+    "The audit log does not confirm some stored states, so they count as not assessed. "
+    "The cause can be a crash, a quorum recovery or a database edit."
+)
 _Changes = defaultdict[tuple[str, str], list[Change]]
 """Audit events by the folder of their scope and by their check, newest first."""
 
 
 @frozen
 class AuditedHistory:
-    """`caveat` is a sentence about what could not be compared, or empty."""
+    """`caveat` says what could not be compared or confirmed, and may be empty."""
 
     spans: Mapping[CheckId, tuple[StatePeriod, ...]]
     caveat: str
@@ -43,54 +50,78 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
     log, store = retention_context(context).history, CheckStore(meta=context.meta, clock=context.clock)
     now_ms, changes = context.clock.unix_ms(), _Changes(list)
     query = Query(kind=Kind.SYSTEM, action=STATE_CHANGED, target_prefix=f"{scope.framework}/", newest_first=True)
-    caveat = await _read_changes(log, query, scope, period, changes)
+    caveat, read_from_ms = await _read_changes(log, query, scope, period, changes)
     stored = await store.timelines(scope, 0, now_ms)  # an event follows its entry, so the log is read first
+    if not caveat and any(line and line[0].at_ms < read_from_ms for line in stored.values()):
+        # The log is new after `dwctl audit restart` or a restore.
+        caveat = _caveat("The oldest states", f"it starts at {format_time(read_from_ms)}")
     found = await asyncio.to_thread(_corrections, scope, stored, changes, now_ms, complete=not caveat)
-    if any(line[-1].at_ms > period.from_unix_ms for lines in found.values() for line in lines):
-        # A crash can lose the event of a change. The next self-test that passes confirms the state instead.
-        since_ms = max(0, period.from_unix_ms - 2 * RETEST_MS)
-        tests = replace(query, action=SELF_TEST, since_ms=since_ms, until_ms=period.to_unix_ms)
+    if caveat or any(line[-1].at_ms > period.from_unix_ms for lines in found.values() for line in lines):
+        # A confirmation or a self-test that passed can replace a missing event. They are many, so they are read last.
+        since_ms = max(read_from_ms, period.from_unix_ms - 2 * RETEST_MS)
+        others = replace(query, action="", since_ms=since_ms, until_ms=period.to_unix_ms + 2 * RETEST_MS)
         with suppress(TimeoutError, *_UNREADABLE):
             async with asyncio.timeout(SEARCH_SECONDS):
-                await _read(log, tests, scope, changes)
+                await _read(log, others, scope, changes, (STATE_CONFIRMED, SELF_TEST))
         found = await asyncio.to_thread(_corrections, scope, stored, changes, now_ms, complete=not caveat)
     spans = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=found)
+    if any(span.why == UNCONFIRMED for line in spans.values() for span in line):
+        caveat = f"{caveat} {_DOUBTED}".lstrip()
     return AuditedHistory(spans=spans, caveat=caveat)
 
 
-async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period, into: _Changes) -> str:
-    """Reads the changes since the start of the period, then the older ones. Returns a caveat if some are missing."""
+async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period, into: _Changes) -> tuple[str, int]:
+    """Reads the changes since the start of the period, then the older ones.
+
+    Returns a caveat if some are missing, and the time from which all were read.
+    """
     what = "The states"
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
-            await log.reader.head(fresh=True)
+            head = await log.reader.head(fresh=True)
             await _read(log, replace(query, since_ms=period.from_unix_ms), scope, into)
             what = "The states at the start of the period"
             if period.from_unix_ms:
                 await _read(log, replace(query, until_ms=period.from_unix_ms), scope, into)
-            why = "its oldest records are no longer kept" if await log.first() > 1 else ""
+            if await log.first() > 1:
+                return _caveat(what, "its oldest records are no longer kept"), 0
+            async with aclosing(log.pages(1, min(1, head.last))) as pages:
+                if page := await anext(pages, None):
+                    return "", stamp_ms(page[0].stamp)
+            why = "it is empty"
     except TimeoutError:
         why = "the search timed out"
     except _UNREADABLE as error:
         why = error.message
-    return why and f"{what} were not fully compared with the audit log: {why}."
+    return _caveat(what, why), min((line[-1].at_ms for line in into.values()), default=period.to_unix_ms)
 
 
-async def _read(log: FullLog, query: Query, scope: Scope, into: _Changes) -> None:
+def _caveat(what: str, why: str) -> str:
+    return f"{what} were not fully compared with the audit log: {why}."
+
+
+async def _read(
+    log: FullLog, query: Query, scope: Scope, into: _Changes, actions: Collection[str] = (STATE_CHANGED,)
+) -> None:
     cursor = 0
     while True:
         page = await log.query(query, cursor=cursor)
         for event in (record.act for record in page.records):
-            is_change = event.action == STATE_CHANGED
-            if (is_change or event.after == State.ENFORCED) and (
-                not scope.bucket or event.bucket in {"", scope.bucket}
-            ):
-                key = folder_of(replace(scope, bucket=event.bucket)), event.target.partition("/")[2]
-                into[key].append(
-                    Change(at_ms=event.at_ms, after=event.after, before=event.before if is_change else None)
-                )
+            if event.action in actions and (not scope.bucket or event.bucket in {"", scope.bucket}):
+                folder = folder_of(replace(scope, bucket=event.bucket))
+                before = event.before if event.action == STATE_CHANGED else None
+                for check, state in _states(event).items():
+                    into[folder, check].append(Change(at_ms=event.at_ms, after=state, before=before))
         if not (cursor := page.cursor):
             return
+
+
+def _states(event: AuditEvent) -> Mapping[str, str]:
+    """Returns the states that an event shows, by check."""
+    if event.action == STATE_CONFIRMED:
+        return dict[str, str](json.loads(event.after))
+    is_state = event.action == STATE_CHANGED or event.after == State.ENFORCED
+    return {event.target.partition("/")[2]: event.after} if is_state else {}
 
 
 def _corrections(

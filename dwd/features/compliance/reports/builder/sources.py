@@ -44,12 +44,20 @@ async def _self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIte
 
 
 async def _check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+    caveats: list[str] = []
+
     async def spans(framework: Framework) -> object:
-        return (await audited_history(context, Scope(framework=framework), period)).spans
+        history = await audited_history(context, Scope(framework=framework), period)
+        caveats.append(f"{framework}.json: {history.caveat or 'The states were compared with the audit log.'}\n")
+        return history.spans
+
+    async def notice() -> AsyncGenerator[bytes, None]:
+        yield "".join(caveats).encode()  # members are fetched in order, so the list is complete
 
     sample = Sample(unix_ms=0, text="see the exceptions and the gaps")
     for framework in Framework:
         yield _document(f"{path}{framework}.json", partial(spans, framework), sample)
+    yield Member(name=f"{path}notice.txt", content=notice)
 
 
 async def _settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:

@@ -1,7 +1,7 @@
 """Compares the stored history of checks, which is not authenticated, with the changes in the audit log.
 
 Invariants: the comparison only makes a state worse. A logged violation that the history lacks is reported as a
-violation, and any other difference as not assessed.
+violation. Any other difference is reported as not assessed, because a crash can lose events.
 Hazard: release 1.1 logs neither the start of a gap nor the end of a scope, so the history may have these without an
 event. The `before` of the next event shows whether there was one, but not when it started.
 """
@@ -26,7 +26,10 @@ _GOOD = (State.ENFORCED, State.NOT_APPLICABLE)
 
 @frozen
 class Change:
-    """An audit event about one check of one scope. An empty state means not enabled. A self-test has no `before`."""
+    """An audit event about one check of one scope. An empty state means not enabled.
+
+    Self-tests and confirmations have no `before`.
+    """
 
     at_ms: int
     after: str
@@ -41,25 +44,50 @@ def corrections(
     Unless the changes are `complete`, the time before the first one is not compared.
     """
     stored = periods_of(check, [entries], 0, now_ms)
-    logged = [Change(at_ms=0, after=_OFF)] if complete else []
-    for change in sorted(changes, key=lambda one: one.at_ms):
-        if change.before is not None or not logged or logged[-1].after != change.after:
-            logged.append(change)
+    logged = _in_order([Change(at_ms=0, after=_OFF), *changes] if complete else changes)
     found: list[Entry] = []
     for change, following in zip(logged, [*logged[1:], Change(at_ms=now_ms, after=_OFF)], strict=False):
-        violated = change.after == State.VIOLATED
+        spans = _from_event(_between(stored, change.at_ms, following.at_ms), change.after)
+        violated = _proves_violation(change, following, spans)
         state, why = (State.VIOLATED, VIOLATION_MISSING) if violated else (State.NOT_ASSESSED, UNCONFIRMED)
-        for span in _differing(_between(stored, change.at_ms, following.at_ms), change.after, following.before):
+        for span in _differing(spans, change.after, following.before):
             if span.from_ms < now_ms - DELIVERY_MS:
                 mark = Mark(check=check, state=state, why=why)
                 found += Entry(at_ms=span.from_ms, marks=(mark,)), Entry(at_ms=span.to_ms)
     return found
 
 
+def _in_order(changes: Iterable[Change]) -> list[Change]:
+    """Sorts the events, and omits the self-tests and confirmations that add nothing."""
+    logged: list[Change] = []
+    for change in sorted(changes, key=lambda one: (one.at_ms, one.before is None)):
+        last = logged[-1] if logged else None
+        if change.before is not None and last and last.before is None:
+            is_cause = change.before != last.after == change.after == State.ENFORCED
+            if is_cause and change.at_ms - last.at_ms < GAP_MS:
+                logged.pop()  # a self-test is logged just before the change that it causes
+        if change.before is not None or not last or last.after != change.after or change.after == State.VIOLATED:
+            logged.append(change)
+    return logged
+
+
+def _proves_violation(change: Change, following: Change, spans: Sequence[StatePeriod]) -> bool:
+    """Returns whether a violation lasted from one event to the next. It did not if the event of its end was lost."""
+    if change.after != State.VIOLATED or not spans:
+        return False
+    if following.before is None and following.after == State.VIOLATED and _state(spans[-1]) != State.VIOLATED:
+        return True
+    return following.before == State.VIOLATED or _state(spans[0]) != State.VIOLATED
+
+
+def _from_event(spans: Sequence[StatePeriod], logged: str) -> Sequence[StatePeriod]:
+    """Skips the time until the event's entry, which is later than the event if the clock of a new leader is behind."""
+    is_late = len(spans) > 1 and _state(spans[0]) != logged == _state(spans[1])
+    return spans[1:] if is_late and spans[0].to_ms - spans[0].from_ms < GAP_MS else spans
+
+
 def _differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
     """Yields the spans between two events that are better than the events allow."""
-    if len(spans) > 1 and _state(spans[0]) != logged == _state(spans[1]) and spans[0].to_ms - spans[0].from_ms < GAP_MS:
-        spans = spans[1:]  # an entry is later than its event if the clock of a new leader is behind
     for number, span in enumerate(spans):
         stored = _state(span)
         if stored in _GOOD:
