@@ -115,10 +115,32 @@ def test_settings_stay_when_the_layout_cannot_be_rolled_back(tmp_path: Path) -> 
         assert "apply: " in refused.err
         assert "NOT undone" not in refused.err
         assert values() == ["2", "on"]
+        assert "paused" not in [one["state"] for one in ask("worker", "list")["workers"]]
 
         ask("bucket", "set-profile", "photos", "replica-2", "--yes")
         assert executed(cluster, *words)["apply"]["state"] == "done"
         assert values() == ["14", "off"]
+
+
+def test_no_other_layout_is_applied_when_the_earlier_settings_turn_on_automatic_layouts(tmp_path: Path) -> None:
+    with filled(tmp_path / "one", 1, "--devices", "3", "--profile", "replica-2") as (cluster, _):
+
+        def ask(*words: str) -> Any:
+            return cluster.dwctl(*words).good().json
+
+        device = ask("device", "list")["devices"][0]["id"]
+        ask("device", "drain", device, "--yes")
+        ask("device", "undrain", device, "--yes")
+        until("the device is back", lambda: ask("layout", "show")["epochs"][0]["devices"] == 3)
+        earlier = ask("settings", "set", "scrub.period=14")["version"]
+        executed(cluster, "configuration-rollback", ALONE)  # the layout now lacks a device, which the worker would add
+        epoch, slow = ask("layout", "show")["epoch"], tmp_path / "slow.yaml"
+        source = shipped()["configuration-rollback"]
+        slow.write_text(source.replace("  - id: still_manual", "  - {id: stall, wait: 12s}\n  - id: still_manual"))
+
+        executed(cluster, str(slow), f"settings={earlier}", f"epoch={epoch - 2}", ALONE)
+        assert ask("layout", "show")["epochs"][0]["devices"] == 2
+        assert "paused" not in [one["state"] for one in ask("worker", "list")["workers"]]
 
 
 def test_objects_are_restored(tmp_path: Path) -> None:
