@@ -131,7 +131,7 @@ def test_node_serves_on_when_its_worker_is_killed_wedged_or_upgraded(node: Node,
         assert statuses(node, target) == {200: 20}
         (node.source / "dwd" / "base" / "version.py").write_text('VERSION = "9.9.9"\n')
         os.kill(workers(node)[0]["pid"], signal.SIGTERM)
-        wait_replaced(node, "another version", "backing_off")
+        wait_replaced(node, "a different version", "backing_off")
         assert statuses(node, target) == {200: 20}
         until("all are counted", lambda: metric(node, "dwd_gateway_requests_total", "GetObject") == 80)
         assert daemon.end() == 0
