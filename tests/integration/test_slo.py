@@ -101,7 +101,10 @@ def test_counts_are_exact_over_a_lost_quorum_and_a_crash(
     cluster.act("kill", "n2")
     with pytest.raises(ClientError):
         s3.put_object(Bucket="photos", Key="lost", Body=b"x")
-    until("status says what it lacks", lambda: "no leader" in str(cluster.dwctl("slo", "status").good().json["notes"]))
+    until(
+        "status says what it lacks",
+        lambda: "no control group leader" in str(cluster.dwctl("slo", "status").good().json),
+    )
     failed = sum(status >= 500 for status in statuses)
     until(
         "the failures are on the disk",
