@@ -85,9 +85,11 @@ def cluster(make_cluster: Callable[..., Cluster]) -> Cluster:
     return cluster
 
 
-def test_quotient_at_a_tie_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster) -> None:
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_quotient_at_a_tie_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster, cancelled: bool) -> None:
+    formulas = quotient_cases(600, cancelled=cancelled)
     with real_postgres() as postgres, psycopg.connect(**login(cluster), autocommit=True) as port:
-        verdicts = {case.text: verdict(ask(postgres, case), ask(port, case)) for case in quotient_cases(600)}
+        verdicts = {case.text: verdict(ask(postgres, case), ask(port, case)) for case in formulas}
     counts = Counter(verdicts.values())
     print(f"\n{counts}")  # noqa: T201 - the count is the result of the campaign
     assert [text for text, found in verdicts.items() if found is Verdict.DIFFERENT] == []

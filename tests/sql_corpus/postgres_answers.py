@@ -71,8 +71,11 @@ def cases() -> list[Case]:
     return found
 
 
-def quotient_cases(count: int) -> list[Case]:
-    """Returns formulas with quotients. Each is compared with, and rounded at, the value that it has on paper."""
+def quotient_cases(count: int, *, cancelled: bool) -> list[Case]:
+    """Returns formulas with quotients. Each is compared with, and rounded at, the value that it has on paper.
+
+    With `cancelled`, they also add and subtract large numbers, partly in subqueries.
+    """
     chance, found = SeededRng(1), []
 
     def choose(options: Sequence[str]) -> str:
@@ -82,12 +85,16 @@ def quotient_cases(count: int) -> list[Case]:
         if not depth:
             number = choose(("1.0", "2.0", "3.0", "7.0", "12.0", "0.1", "0.29", "1.005", "19.99", "100.0"))
             return number, Fraction(number)
+        if cancelled and not chance.below(3):
+            (text, value), large = formula(depth - 1), choose(("1000", "1000000", "250000000.5"))
+            around = choose(("(X)", "(select X)", "coalesce(X, 0)", "-(-(X))"))
+            return around.replace("X", f"{large} + {text} - {large}"), value
         (left, a), (right, b) = formula(depth - 1), formula(chance.below(depth))
         sign = choose("+-**//" if b else "+-*")
         return f"({left} {sign} {right})", {"+": a + b, "-": a - b, "*": a * b, "/": b and a / b}[sign]
 
     while len(found) < count:
-        text, value = formula(2 + chance.below(2))
+        text, value = formula(2 + cancelled + chance.below(2))
         if "/" in text and (scale := next((n for n in range(7) if (value * 10**n).denominator == 1), None)) is not None:
             exact = f"{Decimal(value.numerator) / value.denominator:f}"
             uses = (f"X = {exact}", f"X < {exact}", f"trunc(X, {scale})", f"round(X, {max(scale - 1, 0)})", "floor(X)")

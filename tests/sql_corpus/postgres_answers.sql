@@ -1440,3 +1440,24 @@ to_jsonb(n)::numeric, to_jsonb(n)::int, to_jsonb(n)::float8, to_jsonb(o)::boolea
 select id from t order by j::json -> 'a'
 select id from t order by j::json
 1::float(10), 1::float(25)
+select ((1000000 + 1 / 3.0) - 1000000) * 3 < 1 -- refused
+select ((1000000 + 1 / 3.0) - 1000000) * 3, (30001 / 30000.0 - 1) * 100 > 0.003, round((30001 / 30000.0 - 1) * 100, 6)
+select sum((1000000 + v / 3.0 - 1000000) * 3) = 3 from (values (1), (2)) y(v) -- refused
+select 1 / (1 / 3.0 * 3 - 1) -- refused
+select id, rank() over (order by v) from (values (1, 1 / 3.0 * 3), (2, 1.0)) y(id, v) order by id -- refused
+select id, percent_rank() over (partition by o order by n / 30 * 15 - 1 desc) from t order by id
+select (i / 3.0 - 1) * 100 > 0, count(*) from t group by i / 3.0 - 1 order by 1, 2
+select o, dense_rank() over (order by o, (sum(n) / 3 - 1) * 100 desc) from t group by o order by 1
+select d * 3 < 1 from (select 1000000 + 1 / 3.0 - 1000000 d) x -- refused
+select power(1000000 + 1 / 3.0 - 1000000, 2) * 9 < 1 -- refused
+select sqrt(1000000 + 1 / 9.0 - 1000000) * 3 < 1 -- refused
+select power(1 / 3.0 * 3 - 1, -1) -- refused
+select round((n - avg(n) over ()) / stddev(n) over (), 3) from t order by id
+select sqrt(avg(power(n - a, 2))) from (select n, avg(n) over () a from t) x
+select 'a', 1 / 3.0 - 0.1 union all select 'b', 4096 / 1073741824.0 order by 1
+select round(v - avg(v) over ()) from (values (1700000000123), (1700000000124), (1700000002000)) y(v) order by v
+select stddev(v), variance(v), stddev(v) = 0 from (values (1.1), (1.1)) y(v)
+select 1 / 3.0 * 3 union select 1 -- refused
+select * from (select id, n / 3 - 1 v from t) x order by id
+with a as (select id, n / 3 - 1 v from t) select a.*, b.* from a, a b where a.id = b.id order by a.v
+select o, sum(n / 3) v from t group by o union all select null, sum(n / 3) from t order by v

@@ -118,7 +118,7 @@ def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
     if part.get("distinct"):  # its ORDER BY must repeat the argument
         return expression
     new = _with_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
-    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
+    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind", "is_marked"}}
     return mapped(expression, lambda node: new if node is part else known.get(id(node)))
 
 

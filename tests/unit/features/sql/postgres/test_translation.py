@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import Any
 
 import pytest
@@ -32,6 +33,9 @@ ANSWERS = {
     "round((1.0005 / 1 - 1) * 100, 1)": "0.1",
     "(select sum(v / 10) = 100 from (select 1.0 v from generate_series(1, 1000)) x)": "t",
     "(select sum(n * (1 - i / 100.0)) from t)": "1211.8193",
+    "1000000 + 1 / 3.0 - 1000000": "0.333333333",
+    "(select round(variance(v), 2) from (values (1000000.1), (1000000.2)) x(v))": "0.01",
+    "case when i > 9 then i / 3.0 - 1 else 1 / 1024.0 / 1024 end::float8": "9.5367431640625e-07",
     "ceil((i / 3.0 * 3)::float8)": "7",
     "round(round(9.95 / 30 * 15, 9), 2)": "4.98",
     "round(9.95 * 15 / 30, 2)": "4.98",
@@ -97,6 +101,11 @@ def test_expressions_have_the_values_of_postgresql(sql: Sql) -> None:
     assert dict(zip(ANSWERS, values_in(row), strict=True)) == {text: one.encode() for text, one in ANSWERS.items()}
 
 
+@pytest.mark.parametrize("text", ["select * from (select {} v) x", "select {} union all select 0 limit 1"])
+def test_lost_digits_are_left_out_of_stars_and_unions(sql: Sql, text: str) -> None:
+    assert ask(sql, text.format("1000000 + 1 / 3.0 - 1000000")).rows == [[Decimal("0.333333333")]]
+
+
 def test_window_may_partition_and_sort_by_members_of_json(sql: Sql) -> None:
     text = "select rank() over (partition by j::jsonb #>> '{z}' order by j::json ->> 'a') from t order by id"
     assert ask(sql, text).rows == [[1], [2], [3], [3], [3]]
@@ -126,6 +135,15 @@ def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
         ("round(n / 3, 16)", "15 digits"),
         ("i / 3.0 * 3 = i", "beyond the 15th"),
         ("floor(i / 3.0 * 3)", "beyond the 15th"),
+        ("(1000000 + i / 3.0 - 1000000) * 3 < i", "beyond the 15th"),
+        ("250000000.5 + 2.01 * (1.005 / 2) - 250000000.5 = 1.010025", "beyond the 15th"),
+        ("trunc(250000000.5 + 2.01 * (1.005 / 2) - 250000000.5, 6)", "beyond the 15th"),
+        ("(select d * 3 < 1 from (select abs(1000000 + 1 / 3.0 - 1000000) d) x)", "beyond the 15th"),
+        ("1000000 + 1 / 1000000000000.0 > 1000000", "beyond the 15th"),
+        ("1e13 + 1 / 3.0 - 1e13", "beyond the 15th"),
+        ("sign(1 / 3.0 * 3 - 1)", "beyond the 15th"),
+        ("1 / (1 / 3.0 * 3 - 1)", "beyond the 15th"),
+        ("rank() over (order by case when id = 1 then 1.0 else id / 7.0 * 7 / id end)", "beyond the 15th"),
         ("regexp_match('aba', '^(a(b)?)+$')", "optional group"),
         ("to_jsonb(k)::int", "not a number"),
         ("rank() over (order by j::json -> 'a')", "sorting JSON"),

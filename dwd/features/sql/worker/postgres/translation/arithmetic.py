@@ -9,7 +9,7 @@ from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole, signed
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
@@ -124,7 +124,8 @@ def _finite(context: Context, *given: Node) -> Node:
     sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
     kind = context.kind(context.node)
     value = computed(context, "pow", *given) if given[1:] and kind == "numeric" else fill(result, *given)
-    return as_kind(kind, fill(sql, *(*given, constant(0))[:2], value))
+    checked = fill(sql, *(*given, constant(0))[:2], value)
+    return as_kind(kind, checked | dict.fromkeys(value.keys() & {"is_marked"}, True))
 
 
 RULES: Rules = {
@@ -132,11 +133,12 @@ RULES: Rules = {
     "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / % mod(_, _)": _operator,
     "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *given: computed(context, "log", *given),
+    "sqrt(numeric)": lambda context, value: computed(context, "sqrt", value),
     "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
     "round trunc floor ceil ceiling(numeric)": _to_whole,
     "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
-    "sign(_)": lambda context, _: as_kind("decimal", context.node),
+    "sign(_)": lambda context, value: as_kind("decimal", call("sign", signed(context, value))),
     "round trunc(int|decimal|numeric, _)": _to_digits,
     "^ pow power(_, _)": _finite,
     "exp(_)": _finite,

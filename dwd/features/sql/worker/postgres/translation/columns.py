@@ -9,7 +9,7 @@ from dwd.features.sql.guard.tokens import Kind, fold, tokens
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
 from dwd.features.sql.worker.syntax.scopes import first_select, name_of, sort_keys
@@ -156,6 +156,7 @@ def recursive_query(context: Context, node: Node) -> None:
 def format_result(context: Context) -> None:
     """Pads char(n), corrects quotients, and writes a row as text."""
     query = context.tree
+    _correct_united(context, query)
     for at, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
@@ -168,6 +169,17 @@ def format_result(context: Context) -> None:
             ):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
             query["select_list"][at] = output(context, bare) | name
+
+
+def _correct_united(context: Context, query: Node) -> None:
+    """Corrects the quotients of UNION ALL. The other set operations compare them."""
+    for part in query["children"] if query["type"] == "SET_OPERATION_NODE" else ():
+        corrected = as_float if query["setop_type"] == "UNION" and query.get("setop_all", True) else as_key
+        if corrected is as_float:
+            _correct_united(context, part)
+        for at, item in enumerate(part.get("select_list", ())):
+            if not _has_star(item) and may_be_inexact(context, item):
+                part["select_list"][at] = corrected(context, item | {"alias": ""}) | {"alias": name_of(item)}
 
 
 def _has_star(node: Node) -> bool:

@@ -7,30 +7,49 @@ fails.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
-from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill, mapped
-
-_UNDECIDED: LiteralString = (
-    "'#range: the result depends on digits of a numeric quotient, average or power beyond the 15th; "
-    "divide last, or first round to more decimals, as in round(round(x, 9), 2)'"
+from dwd.features.sql.worker.postgres.translation.precision import (
+    IS_SHORT,
+    UNDECIDED,
+    is_marked,
+    let,
+    marked,
+    may_be_marked,
+    size_of,
 )
+from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill, mapped
+from dwd.features.sql.worker.syntax.scopes import sort_keys
+
 _NEAREST: LiteralString = "round($1, 13 - floor(log10($2))::INT)"
 _IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e12::DOUBLE THEN $1
     WHEN abs($1 - {_NEAREST}) > $2 * 1e-15::DOUBLE THEN $1"""
 _CORRECTED: LiteralString = f"""{_IS_FAR} WHEN $3 OR $1 = 0 THEN {_NEAREST} + 0
     ELSE {_NEAREST} * (1 + 1 / 4503599627370496) + 1e-200::DOUBLE END"""
-"""Takes a result, the size of its largest term, and whether all terms were exact. 1e-200 is the step away from zero."""
-_IS_SHORT: LiteralString = "$1 = round($1, 11 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
-_IS_CLOSE: LiteralString = "abs($1::DOUBLE - $2::DOUBLE) < abs($1::DOUBLE) * 1e-11::DOUBLE + 1e-100::DOUBLE"
-"""The margin allows for four digits that a subtraction has cancelled."""
-_ARE_SHORT: LiteralString = """$1::DOUBLE = round($1::DOUBLE, 11 - floor(log10(abs($1::DOUBLE) + 1e-11::DOUBLE))::INT)
-    AND $2::DOUBLE = round($2::DOUBLE, 11 - floor(log10(abs($2::DOUBLE) + 1e-11::DOUBLE))::INT)"""
-_TIE: LiteralString = f"CASE WHEN {_IS_CLOSE} THEN NOT ({_ARE_SHORT}) END"
-_NEAR_TIE: LiteralString = f"CASE WHEN {_IS_CLOSE} AND $1::DOUBLE <> $2::DOUBLE THEN NOT ({_ARE_SHORT}) END"
+"""Takes a result, its size, and whether all terms were exact. 1e-200 is the step away from zero."""
+_KNOWN_DIGITS: LiteralString = """CASE WHEN $2 > abs($1) * 100 AND abs($1) < $2 * 4e-15::DOUBLE THEN 0
+    WHEN $2 > abs($1) * 100 THEN round($1, 14 - floor(log10($2))::INT) ELSE $1 END"""
+_FITS: LiteralString = "$1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT)"
+"""Takes a term of a sum and the size of the sum."""
+_OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {UNDECIDED}::DOUBLE ELSE $5 END"
+_SIZES: Mapping[str, LiteralString] = {
+    **dict.fromkeys("+-%", "greatest($3, $5)"),
+    "*": "greatest($3 * abs($4), abs($2) * $5)",
+    "/": f"greatest($3, abs($1) * {_OF_DIVISOR}) / abs($4)",
+    "sqrt": "CASE WHEN $1 = 0 THEN 0 ELSE $3 / $1 END",
+    "log": "abs($1) * $3 / $2 + $5 / $4 / abs(ln($2))",
+    "pow": f"""CASE WHEN $2 = 0 OR $4 = 0 THEN abs($1)
+        WHEN $4 < 1 AND $3 > abs($2) * 1e13::DOUBLE THEN {UNDECIDED}::DOUBLE
+        ELSE abs($1) * greatest($3 / abs($2), $5 * abs(ln(abs($2)))) END""",
+}
+"""The size of a result. Each takes the result, the first operand and its size, and the last operand and its size."""
+_IF_PLAUSIBLE: LiteralString = f"CASE WHEN $1 > abs($2) * 1e7::DOUBLE THEN {UNDECIDED}::DOUBLE ELSE $1 END"
+_IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4"
+"""Takes two values, and the errors that cancellation has left in them."""
 
 
 def is_whole(context: Context, node: Node) -> bool:
@@ -52,40 +71,75 @@ def may_be_inexact(context: Context, node: Node) -> bool:
     return not all(function_name(one) in {"/", "avg"} or is_whole(context, one) for one in origins)
 
 
-def computed(context: Context, name: str, left: Node, right: Node) -> Node:
-    """Returns the result of an operator or a function of two numbers, without the rounding error."""
-    given = (left, right)
-    first, second = variables = fill('"#terms"[1]'), fill('"#terms"[2]')
-    value = call(name, first, second) | {"is_operator": not name.isalpha()}
-    size = fill("greatest(abs($1), abs($2))", first, second) if name in {"+", "-", "%"} else call("abs", value)
-    tests = [fill(_IS_SHORT, one) for one, at in zip(variables, given, strict=True) if context.kind(at) == "numeric"]
-    is_exact = connected("AND", *tests or [fill("true")])
-    result = fill(_CORRECTED, value, size, fill("$1 = $2 OR $3", *variables, is_exact) if name == "/" else is_exact)
-    terms = call("row", *(cast(one, "DOUBLE") for one in given))
-    return _numeric(fill('list_transform([$1], lambda "#terms": $2)[1]', terms, result)) | {"is_formula": True}
+def computed(context: Context, name: str, *given: Node) -> Node:
+    """Returns the result of an operator or a function of one or two numbers, without the rounding error."""
+    may_cancel = name in {"+", "-", "%"} or any(may_be_marked(context, one) for one in given)
+
+    def result(*terms: Node) -> Node:
+        value = call(name, *terms) | {"is_operator": not name.isalpha()}
+        pairs = list(zip(given, terms, strict=True))
+        tests = [fill(IS_SHORT, term) for origin, term in pairs if context.kind(origin) == "numeric"]
+        if name in {"+", "-"}:
+            tests += (fill(_FITS, one, fill("greatest(abs($1), abs($2))", *terms)) for one in terms)
+        is_exact = connected("AND", *tests or [fill("true")])
+        if name == "/":
+            is_exact = fill("$1 = $2 OR $3", *terms, is_exact)
+        if not may_cancel:
+            return fill(_CORRECTED, value, call("abs", value), is_exact)
+        sizes = [_size(context, *pair) for pair in pairs]
+        return let(_corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
+
+    formula = _numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"is_formula": True}
+    return formula | {"is_marked": True} if may_cancel else formula
+
+
+def _corrected(value: Node, size: Node, is_exact: Node) -> Node:
+    return let(marked, fill(_CORRECTED, value, size, is_exact), size)
+
+
+def _size(context: Context, origin: Node, variable: Node) -> Node:
+    """Returns the size of a value that comes from `origin`, for further arithmetic."""
+    if is_marked(context, origin):
+        return size_of(variable)
+    if may_be_marked(context, origin):
+        return let(lambda *both: fill(_IF_PLAUSIBLE, *both), size_of(variable), variable)
+    return call("abs", variable)
+
+
+def _error(context: Context, origin: Node, variable: Node) -> Node:
+    """Returns a bound of the error that cancellation has left in a value that comes from `origin`."""
+    return fill("$1 * 4e-15::DOUBLE", size_of(variable)) if may_be_marked(context, origin) else fill("1e-100::DOUBLE")
 
 
 def aggregated(context: Context, value: Node) -> Node | None:
-    """Translates sum and avg. PIVOT allows no expression around them, and nested ones would triple the query."""
+    """Translates sum, avg, variance and stddev.
+
+    PIVOT allows no expression around them, and nested ones would triple the query.
+    """
     name, like = context.node["function_name"].lower(), context.node
+    is_sum = name in {"sum", "avg"}
     is_nested = any("subquery" in one and _has_sum(one) for one in nodes(value))
     if (
         is_nested
-        or is_whole(context, value)
+        or (is_sum and is_whole(context, value))
         or context.place.clause not in {"select_list", "having", "modifiers", "qualify"}
     ):
         return None
     # Each aggregate gets a copy, because a repeated operand would move into a lambda around them.
-    first, second, third = (mapped(value, lambda _: None) for _ in range(3))
-    size = call(name, call("abs", second), like=like | {"distinct": False})
-    is_exact = call("bool_and", fill(_IS_SHORT, third), like=like | {"distinct": False})
-    parts = call("row", call(f"f{name}", first, like=like), size, is_exact)
-    result = fill(_CORRECTED, fill('"#n"[1]'), fill('"#n"[2]'), fill('"#n"[3]'))
-    return _numeric(fill('list_transform([$1], lambda "#n": $2)[1]', parts, result))
+    first, second, third = (cast(mapped(value, lambda _: None), "DOUBLE") for _ in range(3))
+    of_all = like | {"distinct": False}
+    sizes = call(name if is_sum else "max", let(lambda one: _size(context, value, one), second), like=of_all)
+    all_exact = call("bool_and", let(lambda one: fill(IS_SHORT, one), third), like=of_all)
+
+    def corrected(result: Node, size: Node, is_exact: Node) -> Node:
+        return _corrected(result, fill("$1 * sqrt($2)", size, result) if name.startswith("var") else size, is_exact)
+
+    result = let(corrected, call(f"f{name}" if is_sum else name, first, like=like), sizes, all_exact)
+    return _numeric(result) | {"is_marked": True}
 
 
 def _has_sum(node: Node) -> bool:
-    return any(one.get("function_name") in {"fsum", "favg"} for one in nodes(node))
+    return any(one.get("function_name") == "bool_and" for one in nodes(node))
 
 
 def _numeric(node: Node) -> Node:
@@ -97,12 +151,24 @@ def compared(context: Context, node: Node, given: list[Node]) -> Node:
     first, *others = given
     if any(context.kind(one) in {"float", "real"} for one in given):
         return _with_operands(node, {id(one): as_float(context, one) for one in given})
-    if node["type"] == "COMPARE_EQUAL" and all(one["class"] == "COLUMN_REF" for one in given):  # keeps a hash join
+    may_join = node["type"] == "COMPARE_EQUAL" and context.is_filter()
+    if may_join and all(one["class"] == "COLUMN_REF" for one in given):  # keeps a hash join
         return _with_operands(node, {id(one): as_key(context, one) for one in given})
-    pairs = [(first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)]
-    tests = (fill(_TIE if _are_two_formulas(*pair) else _NEAR_TIE, *pair) for pair in pairs)
-    checked = fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
+    tests = (
+        _is_tie(context, first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)
+    )
+    checked = fill(f"CASE WHEN $1 THEN {UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
     return checked | {"bound_type": "BOOLEAN"}
+
+
+def _is_tie(context: Context, *pair: Node) -> Node:
+    def test(*values: Node) -> Node:
+        is_close = fill(_IS_CLOSE, *values, *(_error(context, *each) for each in zip(pair, values, strict=True)))
+        if not _are_two_formulas(*pair):
+            is_close = connected("AND", is_close, fill("$1 <> $2", *values))
+        return fill("CASE WHEN $1 THEN NOT ($2 AND $3) END", is_close, *(fill(IS_SHORT, one) for one in values))
+
+    return let(test, *(cast(one, "DOUBLE") for one in pair))
 
 
 def _with_operands(node: Node, changed: dict[int, Node]) -> Node:
@@ -116,22 +182,47 @@ def _are_two_formulas(*pair: Node) -> bool:
 
 
 def as_float(context: Context, value: Node) -> Node:
-    """Returns the value without its step away from a short decimal, for a conversion to a float or for the client."""
+    """Returns the value without its lost digits and its step away from a short decimal, for a float or the client."""
     if not may_be_inexact(context, value):
         return value
-    sql: LiteralString = f"CASE WHEN abs($1) < 1e-100::DOUBLE THEN 0 ELSE {_IS_FAR} ELSE {_NEAREST} END END"
-    return _numeric(fill('list_transform([$1], lambda "#n": $2)[1]', value, fill(sql, fill('"#n"'), fill('abs("#n")'))))
+
+    def known(variable: Node, size: Node) -> Node:
+        return fill(_KNOWN_DIGITS, fill(f"{_IS_FAR} ELSE {_NEAREST} END", variable, size), size)
+
+    size = size_of if is_marked(context, value) else lambda one: call("abs", one)
+    return _numeric(let(lambda one: let(known, one, size(one)), value))
 
 
 def as_key(context: Context, value: Node) -> Node:
     """Returns a value that is compared with many others. It fails where that is just beside a number of six digits."""
     if not may_be_inexact(context, value):
         return value
-    variable = fill('"#n"')
-    rounded = fill("round($1, 5 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)", variable)
-    sql: LiteralString = f"""CASE WHEN $1 <> $2 AND abs($1 - $2) < abs($1) * 2e-15::DOUBLE + 1e-100::DOUBLE
-        THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
-    return _numeric(fill('list_transform([$1], lambda "#n": $2)[1]', value, fill(sql, variable, rounded)))
+    rounded: LiteralString = "round($1, 5 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
+    sql: LiteralString = f"""CASE WHEN $1 <> {rounded} AND abs($1 - {rounded}) < abs($1) * 2e-15::DOUBLE + $2
+        THEN {UNDECIDED}::DOUBLE ELSE $1 END"""
+    return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
+
+
+def signed(context: Context, value: Node) -> Node:
+    """Returns the value. It fails where that is too close to zero to have a sign."""
+    if not may_be_marked(context, value):
+        return value
+    sql: LiteralString = f"CASE WHEN abs($1) < $2 THEN {UNDECIDED}::DOUBLE ELSE $1 END"
+    return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
+
+
+def ranked(context: Context) -> Node | None:
+    """Translates rank and its relatives. They fail where two keys differ only by a rounding error."""
+    window, tests = context.node, []
+    keys = sort_keys(window)
+    for at, key in enumerate(keys):
+        if may_be_inexact(context, key):
+            peers = [*window.get("partitions", ()), *keys[:at], fill("printf('%.12e', $1)", as_float(context, key))]
+            least = fill("min($1) OVER ()", key) | {"partitions": peers}
+            tests.append(mapped(fill("$1 <> $2", least, key), lambda _: None))
+    if not tests:
+        return None
+    return fill(f"CASE WHEN $1 THEN {UNDECIDED}::BIGINT ELSE $2 END", connected("OR", *tests), window)
 
 
 def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> Node:
@@ -140,7 +231,7 @@ def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> N
         return value
     units: LiteralString = "($1 * $2::DOUBLE + $3::DOUBLE)"
     sql: LiteralString = f"""CASE WHEN abs({units} - round({units}))
-        < greatest(abs({units}) * 2e-15::DOUBLE, least(abs({units}), 1) * 1e-10::DOUBLE, 1e-100::DOUBLE)
-        AND $1 <> round($1, $4) THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
-    shift = constant("0.5" if to_nearest else "0")
-    return _numeric(fill(sql, value, constant(f"1e{scale}"), shift, constant(scale + 1)))
+        < greatest(abs({units}) * 2e-15::DOUBLE, least(abs({units}), 1) * 1e-10::DOUBLE, $5 * $2::DOUBLE)
+        AND $1 <> round($1, $4) THEN {UNDECIDED}::DOUBLE ELSE $1 END"""
+    given = constant(f"1e{scale}"), constant("0.5" if to_nearest else "0"), constant(scale + 1)
+    return _numeric(let(lambda one: fill(sql, one, *given, _error(context, value, one)), value))
