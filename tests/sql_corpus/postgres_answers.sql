@@ -1461,3 +1461,8 @@ select 1 / 3.0 * 3 union select 1 -- refused
 select * from (select id, n / 3 - 1 v from t) x order by id
 with a as (select id, n / 3 - 1 v from t) select a.*, b.* from a, a b where a.id = b.id order by a.v
 select o, sum(n / 3) v from t group by o union all select null, sum(n / 3) from t order by v
+n / 3 + coalesce(i, 0)
+select mb / 1024 from (select b / 1024.0 / 1024 mb from t union all select sum(b / 1024.0 / 1024) from t) c order by 1
+with a as (select sum(b / 1024.0) mb from t), c as (select b / 1024.0 / 1024 mb from t) select mb from (select * from a union all select * from c) x order by 1
+select round(stddev(1700000000000 + g * 1000), 2) from generate_series(1, 100) g
+select round(exp(ln(n / 1)), 6), round(200000 * 0.004 / (1 - power(1.004, -360)), 2) from t where n > 0 order by id

@@ -62,7 +62,7 @@ RULES: Rules = {
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _sum_of_floats,
     "sum avg(numeric)": aggregated,
-    "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal|numeric)": aggregated,
+    "variance stddev var_pop var_samp stddev_pop stddev_samp(decimal|numeric)": aggregated,
     "rank dense_rank percent_rank cume_dist()": ranked,
     "lag lead(_, _, _)": _with_default,
     "mode()": _mode,

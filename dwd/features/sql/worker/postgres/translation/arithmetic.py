@@ -123,7 +123,7 @@ def _finite(context: Context, *given: Node) -> Node:
     check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
     kind = context.kind(context.node)
-    value = computed(context, "pow", *given) if given[1:] and kind == "numeric" else fill(result, *given)
+    value = computed(context, "pow" if given[1:] else "exp", *given) if kind == "numeric" else fill(result, *given)
     checked = fill(sql, *(*given, constant(0))[:2], value)
     return as_kind(kind, checked | dict.fromkeys(value.keys() & {"is_marked"}, True))
 
@@ -133,7 +133,7 @@ RULES: Rules = {
     "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / % mod(_, _)": _operator,
     "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *given: computed(context, "log", *given),
-    "sqrt(numeric)": lambda context, value: computed(context, "sqrt", value),
+    "sqrt ln(numeric)": lambda context, value: computed(context, function_name(context.node), value),
     "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
     "round trunc floor ceil ceiling(numeric)": _to_whole,

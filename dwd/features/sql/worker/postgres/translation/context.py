@@ -51,9 +51,6 @@ class Context(TypedTree):
         names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
-        kinds = {str(node.get("setop_type") or node.get("type")) for node, _ in self.scopes.order}
-        self.has_untraced_columns = not kinds.isdisjoint({"RECURSIVE_CTE_NODE", "UNION_BY_NAME"})
-        """A column may have values from expressions that `scopes` does not find."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
         self.is_grouped_by_json = any(
             _GIVES_JSON.fullmatch(key.get("type_expr", {}).get("type_name", "").lower() or function_name(key))

@@ -13,18 +13,14 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
-from dwd.features.sql.worker.postgres.translation.precision import (
-    IS_SHORT,
-    UNDECIDED,
-    is_marked,
-    let,
-    marked,
-    may_be_marked,
-    size_of,
-)
+from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let, marked, may_be_marked, size_of
 from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import sort_keys
 
+_UNDECIDED: LiteralString = (
+    "'#range: the result depends on digits of a numeric quotient, average or power beyond the 15th; "
+    "divide last, or first round to more decimals, as in round(round(x, 9), 2)'"
+)
 _NEAREST: LiteralString = "round($1, 13 - floor(log10($2))::INT)"
 _IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e12::DOUBLE THEN $1
     WHEN abs($1 - {_NEAREST}) > $2 * 1e-15::DOUBLE THEN $1"""
@@ -35,19 +31,20 @@ _KNOWN_DIGITS: LiteralString = """CASE WHEN $2 > abs($1) * 100 AND abs($1) < $2 
     WHEN $2 > abs($1) * 100 THEN round($1, 14 - floor(log10($2))::INT) ELSE $1 END"""
 _FITS: LiteralString = "$1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT)"
 """Takes a term of a sum and the size of the sum."""
-_OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {UNDECIDED}::DOUBLE ELSE $5 END"
+_OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE ELSE $5 END"
 _SIZES: Mapping[str, LiteralString] = {
     **dict.fromkeys("+-%", "greatest($3, $5)"),
     "*": "greatest($3 * abs($4), abs($2) * $5)",
     "/": f"greatest($3, abs($1) * {_OF_DIVISOR}) / abs($4)",
     "sqrt": "CASE WHEN $1 = 0 THEN 0 ELSE $3 / $1 END",
+    "ln": "greatest(abs($1), $3 / $2)",
+    "exp": "$1 * greatest($3, 1)",
     "log": "abs($1) * $3 / $2 + $5 / $4 / abs(ln($2))",
     "pow": f"""CASE WHEN $2 = 0 OR $4 = 0 THEN abs($1)
-        WHEN $4 < 1 AND $3 > abs($2) * 1e13::DOUBLE THEN {UNDECIDED}::DOUBLE
-        ELSE abs($1) * greatest($3 / abs($2), $5 * abs(ln(abs($2)))) END""",
+        WHEN $4 < 1 AND $3 > abs($2) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE
+        ELSE abs($1) * greatest(1, abs($4) * $3 / abs($2), $5 * abs(ln(abs($2)))) END""",
 }
 """The size of a result. Each takes the result, the first operand and its size, and the last operand and its size."""
-_IF_PLAUSIBLE: LiteralString = f"CASE WHEN $1 > abs($2) * 1e7::DOUBLE THEN {UNDECIDED}::DOUBLE ELSE $1 END"
 _IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4"
 """Takes two values, and the errors that cancellation has left in them."""
 
@@ -73,7 +70,7 @@ def may_be_inexact(context: Context, node: Node) -> bool:
 
 def computed(context: Context, name: str, *given: Node) -> Node:
     """Returns the result of an operator or a function of one or two numbers, without the rounding error."""
-    may_cancel = name in {"+", "-", "%"} or any(may_be_marked(context, one) for one in given)
+    may_cancel = name in {"+", "-", "%", "pow", "ln", "exp"} or any(may_be_marked(context, one) for one in given)
 
     def result(*terms: Node) -> Node:
         value = call(name, *terms) | {"is_operator": not name.isalpha()}
@@ -98,12 +95,8 @@ def _corrected(value: Node, size: Node, is_exact: Node) -> Node:
 
 
 def _size(context: Context, origin: Node, variable: Node) -> Node:
-    """Returns the size of a value that comes from `origin`, for further arithmetic."""
-    if is_marked(context, origin):
-        return size_of(variable)
-    if may_be_marked(context, origin):
-        return let(lambda *both: fill(_IF_PLAUSIBLE, *both), size_of(variable), variable)
-    return call("abs", variable)
+    """Returns the size of a value that comes from `origin`."""
+    return size_of(variable) if may_be_marked(context, origin) else call("abs", variable)
 
 
 def _error(context: Context, origin: Node, variable: Node) -> Node:
@@ -121,7 +114,7 @@ def aggregated(context: Context, value: Node) -> Node | None:
     is_nested = any("subquery" in one and _has_sum(one) for one in nodes(value))
     if (
         is_nested
-        or (is_sum and is_whole(context, value))
+        or is_whole(context, value)
         or context.place.clause not in {"select_list", "having", "modifiers", "qualify"}
     ):
         return None
@@ -157,7 +150,7 @@ def compared(context: Context, node: Node, given: list[Node]) -> Node:
     tests = (
         _is_tie(context, first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)
     )
-    checked = fill(f"CASE WHEN $1 THEN {UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
+    checked = fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
     return checked | {"bound_type": "BOOLEAN"}
 
 
@@ -189,8 +182,7 @@ def as_float(context: Context, value: Node) -> Node:
     def known(variable: Node, size: Node) -> Node:
         return fill(_KNOWN_DIGITS, fill(f"{_IS_FAR} ELSE {_NEAREST} END", variable, size), size)
 
-    size = size_of if is_marked(context, value) else lambda one: call("abs", one)
-    return _numeric(let(lambda one: let(known, one, size(one)), value))
+    return _numeric(let(lambda one: let(known, one, _size(context, value, one)), value))
 
 
 def as_key(context: Context, value: Node) -> Node:
@@ -199,7 +191,7 @@ def as_key(context: Context, value: Node) -> Node:
         return value
     rounded: LiteralString = "round($1, 5 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
     sql: LiteralString = f"""CASE WHEN $1 <> {rounded} AND abs($1 - {rounded}) < abs($1) * 2e-15::DOUBLE + $2
-        THEN {UNDECIDED}::DOUBLE ELSE $1 END"""
+        THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
     return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
 
 
@@ -207,7 +199,7 @@ def signed(context: Context, value: Node) -> Node:
     """Returns the value. It fails where that is too close to zero to have a sign."""
     if not may_be_marked(context, value):
         return value
-    sql: LiteralString = f"CASE WHEN abs($1) < $2 THEN {UNDECIDED}::DOUBLE ELSE $1 END"
+    sql: LiteralString = f"CASE WHEN abs($1) < $2 THEN {_UNDECIDED}::DOUBLE ELSE $1 END"
     return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
 
 
@@ -222,7 +214,7 @@ def ranked(context: Context) -> Node | None:
             tests.append(mapped(fill("$1 <> $2", least, key), lambda _: None))
     if not tests:
         return None
-    return fill(f"CASE WHEN $1 THEN {UNDECIDED}::BIGINT ELSE $2 END", connected("OR", *tests), window)
+    return fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BIGINT ELSE $2 END", connected("OR", *tests), window)
 
 
 def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> Node:
@@ -232,6 +224,6 @@ def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> N
     units: LiteralString = "($1 * $2::DOUBLE + $3::DOUBLE)"
     sql: LiteralString = f"""CASE WHEN abs({units} - round({units}))
         < greatest(abs({units}) * 2e-15::DOUBLE, least(abs({units}), 1) * 1e-10::DOUBLE, $5 * $2::DOUBLE)
-        AND $1 <> round($1, $4) THEN {UNDECIDED}::DOUBLE ELSE $1 END"""
+        AND $1 <> round($1, $4) THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
     given = constant(f"1e{scale}"), constant("0.5" if to_nearest else "0"), constant(scale + 1)
     return _numeric(let(lambda one: fill(sql, one, *given, _error(context, value, one)), value))
