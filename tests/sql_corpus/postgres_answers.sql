@@ -1466,3 +1466,11 @@ select mb / 1024 from (select b / 1024.0 / 1024 mb from t union all select sum(b
 with a as (select sum(b / 1024.0) mb from t), c as (select b / 1024.0 / 1024 mb from t) select mb from (select * from a union all select * from c) x order by 1
 select round(stddev(1700000000000 + g * 1000), 2) from generate_series(1, 100) g
 select round(exp(ln(n / 1)), 6), round(200000 * 0.004 / (1 - power(1.004, -360)), 2) from t where n > 0 order by id
+select stddev(v), variance(v), var_pop(v), stddev_pop(v) from (values (1700000000001), (1700000000002), (1700000000004), (null)) x(v)
+select stddev(v), variance(v), variance(distinct v), stddev(v) filter (where v > 0) from (values (-7), (-2), (2), (-13), (3)) x(v)
+select stddev(v), var_pop(v), (select variance(id) from t where id > 9) from (values (5)) x(v)
+select stddev(i) over (order by id rows 1 preceding), variance(b) over () > 0 from t order by id
+select s, count(*) from (select stddev(g) s from generate_series(10, 49) g group by g / 10) q group by s
+select round(stddev(1700000000000000 + g * 1000000000::bigint), -3) from generate_series(1, 100) g
+select count(*) from (select g / 3.0 x from generate_series(1, 9) g) a join (select g / 3.0 + 0 x from generate_series(1, 9) g) b on a.x = b.x -- refused
+with a as (select id, n / 7 - 1 v from t) select id from a, (select max(v) m from a) b where v = m

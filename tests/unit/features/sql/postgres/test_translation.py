@@ -38,6 +38,7 @@ ANSWERS = {
     "case when i > 9 then i / 3.0 - 1 else 1 / 1024.0 / 1024 end::float8": "9.5367431640625e-07",
     "(0 / 3.0 + nullif(i, 7)) is null": "t",
     "case when i > 9 then i / 3.0 - 1 else 1 / 1024.0 / 1024 end * 2 > 0": "t",
+    "(select round(stddev(1700000000000 + v), 8) from (values (1), (2), (4)) x(v))": "1.52752523",
     "ceil((i / 3.0 * 3)::float8)": "7",
     "round(round(9.95 / 30 * 15, 9), 2)": "4.98",
     "round(9.95 * 15 / 30, 2)": "4.98",

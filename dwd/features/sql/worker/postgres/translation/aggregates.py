@@ -6,7 +6,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import aggregated, ranked
+from dwd.features.sql.worker.postgres.translation.numerics import ranked
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
 
@@ -61,8 +61,6 @@ RULES: Rules = {
     "quantile_cont(_)": _percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _sum_of_floats,
-    "sum avg(numeric)": aggregated,
-    "variance stddev var_pop var_samp stddev_pop stddev_samp(decimal|numeric)": aggregated,
     "rank dense_rank percent_rank cume_dist()": ranked,
     "lag lead(_, _, _)": _with_default,
     "mode()": _mode,

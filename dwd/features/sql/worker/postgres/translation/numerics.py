@@ -83,59 +83,29 @@ def computed(context: Context, name: str, *given: Node) -> Node:
             is_exact = fill("$1 = $2 OR $3", *terms, is_exact)
         if not may_cancel:
             return fill(_CORRECTED, value, call("abs", value), is_exact)
-        sizes = [_size(context, *pair) for pair in pairs]
-        return let(_corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
+        sizes = [size_from(context, *pair) for pair in pairs]
+        return let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
 
-    formula = _numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"is_formula": True}
+    formula = as_numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"is_formula": True}
     return formula | {"is_marked": True} if may_cancel else formula
 
 
-def _corrected(value: Node, size: Node, is_exact: Node) -> Node:
+def corrected(value: Node, size: Node, is_exact: Node) -> Node:
+    """Takes variables. Returns the value as a short decimal if it is one, and else with its mark."""
     return let(marked, fill(_CORRECTED, value, size, is_exact), size)
 
 
-def _size(context: Context, origin: Node, variable: Node) -> Node:
+def size_from(context: Context, origin: Node, variable: Node) -> Node:
     """Returns the size of a value that comes from `origin`."""
     return size_of(variable) if may_be_marked(context, origin) else call("abs", variable)
 
 
 def _error(context: Context, origin: Node, variable: Node) -> Node:
     """Returns a bound of the error that cancellation has left in a value that comes from `origin`."""
-    return fill("$1 * 4e-15::DOUBLE", size_of(variable)) if may_be_marked(context, origin) else fill("1e-100::DOUBLE")
+    return fill("$1 * 2e-15::DOUBLE", size_of(variable)) if may_be_marked(context, origin) else fill("1e-100::DOUBLE")
 
 
-def aggregated(context: Context, value: Node) -> Node | None:
-    """Translates sum, avg, variance and stddev.
-
-    PIVOT allows no expression around them, and nested ones would triple the query.
-    """
-    name, like = context.node["function_name"].lower(), context.node
-    is_sum = name in {"sum", "avg"}
-    is_nested = any("subquery" in one and _has_sum(one) for one in nodes(value))
-    if (
-        is_nested
-        or is_whole(context, value)
-        or context.place.clause not in {"select_list", "having", "modifiers", "qualify"}
-    ):
-        return None
-    # Each aggregate gets a copy, because a repeated operand would move into a lambda around them.
-    first, second, third = (cast(mapped(value, lambda _: None), "DOUBLE") for _ in range(3))
-    of_all = like | {"distinct": False}
-    sizes = call(name if is_sum else "max", let(lambda one: _size(context, value, one), second), like=of_all)
-    all_exact = call("bool_and", let(lambda one: fill(IS_SHORT, one), third), like=of_all)
-
-    def corrected(result: Node, size: Node, is_exact: Node) -> Node:
-        return _corrected(result, fill("$1 * sqrt($2)", size, result) if name.startswith("var") else size, is_exact)
-
-    result = let(corrected, call(f"f{name}" if is_sum else name, first, like=like), sizes, all_exact)
-    return _numeric(result) | {"is_marked": True}
-
-
-def _has_sum(node: Node) -> bool:
-    return any(one.get("function_name") == "bool_and" for one in nodes(node))
-
-
-def _numeric(node: Node) -> Node:
+def as_numeric(node: Node) -> Node:
     return node | {"postgres_kind": "numeric", "bound_type": "DOUBLE"}
 
 
@@ -144,14 +114,21 @@ def compared(context: Context, node: Node, given: list[Node]) -> Node:
     first, *others = given
     if any(context.kind(one) in {"float", "real"} for one in given):
         return _with_operands(node, {id(one): as_float(context, one) for one in given})
-    may_join = node["type"] == "COMPARE_EQUAL" and context.is_filter()
-    if may_join and all(one["class"] == "COLUMN_REF" for one in given):  # keeps a hash join
+    if _is_join(context, node, given):
         return _with_operands(node, {id(one): as_key(context, one) for one in given})
     tests = (
         _is_tie(context, first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)
     )
     checked = fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
     return checked | {"bound_type": "BOOLEAN"}
+
+
+def _is_join(context: Context, node: Node, given: list[Node]) -> bool:
+    """Returns whether a hash join finds all equal values. A mark depends on how its value was computed."""
+    if node["type"] != "COMPARE_EQUAL" or not context.is_filter() or any(one["class"] != "COLUMN_REF" for one in given):
+        return False
+    first, second = map(context.scopes.definition, given)
+    return first is second or not any(may_be_marked(context, one) for one in given)
 
 
 def _is_tie(context: Context, *pair: Node) -> Node:
@@ -182,7 +159,7 @@ def as_float(context: Context, value: Node) -> Node:
     def known(variable: Node, size: Node) -> Node:
         return fill(_KNOWN_DIGITS, fill(f"{_IS_FAR} ELSE {_NEAREST} END", variable, size), size)
 
-    return _numeric(let(lambda one: let(known, one, _size(context, value, one)), value))
+    return as_numeric(let(lambda one: let(known, one, size_from(context, value, one)), value))
 
 
 def as_key(context: Context, value: Node) -> Node:
@@ -192,7 +169,7 @@ def as_key(context: Context, value: Node) -> Node:
     rounded: LiteralString = "round($1, 5 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
     sql: LiteralString = f"""CASE WHEN $1 <> {rounded} AND abs($1 - {rounded}) < abs($1) * 2e-15::DOUBLE + $2
         THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
-    return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
+    return as_numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
 
 
 def signed(context: Context, value: Node) -> Node:
@@ -200,7 +177,7 @@ def signed(context: Context, value: Node) -> Node:
     if not may_be_marked(context, value):
         return value
     sql: LiteralString = f"CASE WHEN abs($1) < $2 THEN {_UNDECIDED}::DOUBLE ELSE $1 END"
-    return _numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
+    return as_numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
 
 
 def ranked(context: Context) -> Node | None:
@@ -226,4 +203,4 @@ def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> N
         < greatest(abs({units}) * 2e-15::DOUBLE, least(abs({units}), 1) * 1e-10::DOUBLE, $5 * $2::DOUBLE)
         AND $1 <> round($1, $4) THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
     given = constant(f"1e{scale}"), constant("0.5" if to_nearest else "0"), constant(scale + 1)
-    return _numeric(let(lambda one: fill(sql, one, *given, _error(context, value, one)), value))
+    return as_numeric(let(lambda one: fill(sql, one, *given, _error(context, value, one)), value))

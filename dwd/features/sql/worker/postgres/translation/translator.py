@@ -22,6 +22,7 @@ from dwd.features.sql.worker.postgres.translation import (
     documents,
     json_building,
     patterns,
+    statistics,
     strings,
     times,
 )
@@ -49,6 +50,7 @@ _RULES: Rules = {
     **documents.RULES,
     **json_building.RULES,
     **patterns.RULES,
+    **statistics.RULES,
     **strings.RULES,
     **times.RULES,
 }

@@ -1,0 +1,76 @@
+"""Translates sum, avg, variance and stddev of exact numbers, which DuckDB computes with rounding errors."""
+
+from __future__ import annotations
+
+from typing import LiteralString
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules
+from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, corrected, is_whole, size_from
+from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, mapped
+
+_SQUARE: LiteralString = "CASE WHEN $1 BETWEEN -1e14::DOUBLE AND 1e14::DOUBLE THEN $1::HUGEINT * $1 END"
+"""Ten billion such squares fit into a HUGEINT."""
+_VARIANCE: LiteralString = """CASE WHEN $1 > $4
+    THEN (($3 - $2 // $1 * ($2 + $2 % $1))::DOUBLE - pow(($2 % $1)::DOUBLE, 2) / $1) / ($1 - $4) END"""
+"""Takes the count, the sum, the sum of squares, and 1 for a sample. It subtracts the whole part of the mean exactly."""
+
+
+def _sum(context: Context, value: Node) -> Node | None:
+    if not _may_be_wrapped(context, value) or is_whole(context, value):
+        return None
+    name = context.node["function_name"].lower()
+    total = call(f"f{name}", _copy(value), like=context.node)
+    return _marked(let(corrected, total, *_size_and_exactness(context, name, value)))
+
+
+def _spread(context: Context, value: Node) -> Node | None:
+    if not _may_be_wrapped(context, value):
+        return None
+    name, like = context.node["function_name"].lower(), context.node
+    is_variance = name.startswith("var")
+
+    def result(spread: Node, largest: Node, is_exact: Node, *sums: Node) -> Node:
+        size = fill("$1 * sqrt($2)", largest, spread) if is_variance else largest
+        if not sums:
+            return corrected(spread, size, is_exact)
+        exact = fill(_VARIANCE, *sums, constant(int("pop" not in name)))
+        sql: LiteralString = "CASE WHEN $1 < 1e14::DOUBLE THEN $2 ELSE $3 END"
+        return fill(sql, largest, exact if is_variance else call("sqrt", exact), corrected(spread, size, is_exact))
+
+    parts = [call(name, _copy(value), like=like), *_size_and_exactness(context, "max", value)]
+    if context.kind(value) == "int" and not like.get("distinct"):
+        count, total, squared = (mapped(value, lambda _: None) for _ in range(3))
+        square = let(lambda one: fill(_SQUARE, one), squared)
+        parts += call("count", count, like=like), call("sum", total, like=like), call("sum", square, like=like)
+    return _marked(let(result, *parts))
+
+
+def _may_be_wrapped(context: Context, value: Node) -> bool:
+    """PIVOT allows no expression around an aggregate, and nested ones would multiply the query."""
+    subqueries = (part for one in nodes(value) if "subquery" in one for part in nodes(one))
+    is_nested = any(one.get("function_name") == "bool_and" for one in subqueries)
+    return not is_nested and context.place.clause in {"select_list", "having", "modifiers", "qualify"}
+
+
+def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[Node, Node]:
+    like = context.node | {"distinct": False}
+    size = call(of_sizes, let(lambda one: size_from(context, value, one), _copy(value)), like=like)
+    return size, call("bool_and", let(lambda one: fill(IS_SHORT, one), _copy(value)), like=like)
+
+
+def _copy(value: Node) -> Node:
+    """Each aggregate gets a copy, because a repeated operand would move into a lambda around them."""
+    return cast(mapped(value, lambda _: None), "DOUBLE")
+
+
+def _marked(node: Node) -> Node:
+    return as_numeric(node) | {"is_marked": True}
+
+
+RULES: Rules = {
+    "sum avg(numeric)": _sum,
+    "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal|numeric)": _spread,
+}
