@@ -1474,3 +1474,8 @@ select s, count(*) from (select stddev(g) s from generate_series(10, 49) g group
 select round(stddev(1700000000000000 + g * 1000000000::bigint), -3) from generate_series(1, 100) g
 select count(*) from (select g / 3.0 x from generate_series(1, 9) g) a join (select g / 3.0 + 0 x from generate_series(1, 9) g) b on a.x = b.x -- refused
 with a as (select id, n / 7 - 1 v from t) select id from a, (select max(v) m from a) b where v = m
+select count(*) from (select g / 3.0 x from generate_series(1, 100) g) a join (select sum(g / 3.0) x from generate_series(1, 100) g group by g) b using (x)
+select count(*) from (select g / 3.0 from generate_series(1, 100) g union select sum(g / 3.0) from generate_series(1, 100) g group by g) b
+select g from generate_series(1, 3) g where g / 3.0 in (select sum(h / 3.0) from generate_series(1, 3) h group by h)
+select g from (select g, g / 3.0 x, sum(g / 3.0) over (order by g) c from generate_series(1, 5) g) s where c > x order by 1
+select avg(x) - min(x) from (select 1700000000000000 + g * g x from generate_series(1, 3) g) v -- refused

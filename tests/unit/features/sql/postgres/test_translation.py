@@ -33,7 +33,7 @@ ANSWERS = {
     "round((1.0005 / 1 - 1) * 100, 1)": "0.1",
     "(select sum(v / 10) = 100 from (select 1.0 v from generate_series(1, 1000)) x)": "t",
     "(select sum(n * (1 - i / 100.0)) from t)": "1211.8193",
-    "1000000 + 1 / 3.0 - 1000000": "0.333333333",
+    "1000000 + 1 / 3.0 - 1000000": "0.33333333",
     "(select round(variance(v), 2) from (values (1000000.1), (1000000.2)) x(v))": "0.01",
     "case when i > 9 then i / 3.0 - 1 else 1 / 1024.0 / 1024 end::float8": "9.5367431640625e-07",
     "(0 / 3.0 + nullif(i, 7)) is null": "t",
@@ -106,7 +106,7 @@ def test_expressions_have_the_values_of_postgresql(sql: Sql) -> None:
 
 @pytest.mark.parametrize("text", ["select * from (select {} v) x", "select {} union all select 0 limit 1"])
 def test_lost_digits_are_left_out_of_stars_and_unions(sql: Sql, text: str) -> None:
-    assert ask(sql, text.format("1000000 + 1 / 3.0 - 1000000")).rows == [[Decimal("0.333333333")]]
+    assert ask(sql, text.format("1000000 + 1 / 3.0 - 1000000")).rows == [[Decimal("0.33333333")]]
 
 
 def test_window_may_partition_and_sort_by_members_of_json(sql: Sql) -> None:

@@ -27,8 +27,9 @@ _IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e12::DOU
 _CORRECTED: LiteralString = f"""{_IS_FAR} WHEN $3 OR $1 = 0 THEN {_NEAREST} + 0
     ELSE {_NEAREST} * (1 + 1 / 4503599627370496) + 1e-200::DOUBLE END"""
 """Takes a result, its size, and whether all terms were exact. 1e-200 is the step away from zero."""
-_KNOWN_DIGITS: LiteralString = """CASE WHEN $2 > abs($1) * 100 AND abs($1) < $2 * 4e-15::DOUBLE THEN 0
-    WHEN $2 > abs($1) * 100 THEN round($1, 14 - floor(log10($2))::INT) ELSE $1 END"""
+_KNOWN_DIGITS: LiteralString = f"""CASE WHEN $2 <= abs($1) * 100 THEN $1
+    WHEN $2 > 1e12::DOUBLE AND $2 > abs($1) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE
+    WHEN abs($1) < $2 * 4e-15::DOUBLE THEN 0 ELSE round($1, 14 - floor(log10($2))::INT) END"""
 _FITS: LiteralString = "$1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT)"
 """Takes a term of a sum and the size of the sum."""
 _OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE ELSE $5 END"

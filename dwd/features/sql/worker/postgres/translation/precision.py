@@ -1,13 +1,13 @@
 """Tracks how many digits a DOUBLE has lost to cancellation, as in 1000000.333 - 1000000.
 
 The *size* of a value is that of the largest term it was computed from; its error is about 1e-16 times its size. A
-result that may have lost digits is *marked*: its lost bits become a zero followed by ones. These tell the size, also
+result that has lost digits is *marked*: its lost bits become a zero followed by ones. These tell the size, also
 after the value has passed through subqueries, CASE or min(). Short decimals are exact and stay unmarked, as do values
 from 1e9 on, whose cents do not fit into a short decimal.
 
 Source: significance arithmetic (Metropolis and Ashenhurst, 1958).
-Hazard: an unmarked value in the same column ends in n ones once in 2^n times, and then loses n bits. Zeros would not
-do as the mark, because every count of bytes divided by 1024 ends in them.
+Hazard: a plain quotient in the same column looks marked once in 4,096 times, and then shows fewer digits. Zeros would
+not do as the mark, because every count of bytes divided by 1024 ends in them.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from dwd.features.sql.worker.postgres.translation.context import Context, branch
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill
 
 IS_SHORT: LiteralString = "$1 = round($1, 11 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
+_MARK: LiteralString = "4096"
+"""The least loss that a mark can tell. With fewer bits, many values would end in a mark by chance."""
 _CHOOSES_A_VALUE = frozenset(
     {"abs", "-", "min", "max", "greatest", "least", "nullif", "lag", "lead", "first_value", "last_value"}
 )
@@ -33,12 +35,13 @@ def let(body: Callable[..., Node], *values: Node) -> Node:
 
 
 def marked(value: Node, size: Node) -> Node:
-    """Takes two variables. Returns the value, moved by about its error."""
+    """Takes two variables. A value that has lost under six bits stays as it is, unless it happens to end in a mark."""
     sql: LiteralString = f"""CASE WHEN $1 IS NULL OR $1 = 0 OR NOT abs($1) < 1e9::DOUBLE THEN $1
         WHEN {IS_SHORT} AND $2 < 9e15::DOUBLE
-        AND $1 = round($1, greatest(14 - floor(log10($2 + 1e-11::DOUBLE))::INT, 0)) THEN $1 ELSE $3 END"""
-    error = fill("sign($1) * pow(2::DOUBLE, floor(log2(greatest(abs($1), $2))) - 52)", value, size)
-    return fill(sql, value, size, let(_with_mark, value, error))
+        AND $1 = round($1, greatest(14 - floor(log10($2 + 1e-11::DOUBLE))::INT, 0)) THEN $1
+        WHEN $2 > 64 * abs($1) THEN $3 WHEN $4 >= {_MARK} THEN nextafter($1, 0::DOUBLE) ELSE $1 END"""
+    error = fill(f"sign($1) * pow(2::DOUBLE, floor(log2(greatest({_MARK} * abs($1), $2))) - 52)", value, size)
+    return fill(sql, value, size, let(_with_mark, value, error), _loss(value))
 
 
 def _with_mark(value: Node, error: Node) -> Node:
@@ -49,11 +52,16 @@ def _with_mark(value: Node, error: Node) -> Node:
 
 
 def size_of(value: Node) -> Node:
-    """Takes a variable. The factor lies between 2^52 and 2^53, so that sizes neither grow nor shrink on average."""
+    """Takes a variable, whose value may be marked."""
+    loss = let(lambda one: fill(f"CASE WHEN $1 >= {_MARK} THEN $1 ELSE 1 END", one), _loss(value))
+    sql: LiteralString = f"CASE WHEN NOT abs($1) < 1e9::DOUBLE THEN 1 WHEN {IS_SHORT} THEN 1 ELSE $2 END * abs($1)"
+    return fill(sql, value, loss)
+
+
+def _loss(value: Node) -> Node:
+    """Returns between 2^n and 2^(n + 1) for a value that ends in n ones."""
     sql: LiteralString = "(nextafter(abs($1), 1e300::DOUBLE) / pow(2::DOUBLE, floor(log2(abs($1))) - 54))::BIGINT"
-    lowest_bit = let(lambda bits: fill("($1 & -$1)::DOUBLE / $1", bits), fill(sql, value))
-    sql = f"abs($1) * CASE WHEN NOT abs($1) < 1e9::DOUBLE THEN 1 WHEN {IS_SHORT} THEN 1 ELSE $2 * 6.5e15::DOUBLE END"
-    return fill(sql, value, lowest_bit)
+    return let(lambda bits: fill("($1 & -$1)::DOUBLE / $1 * 9007199254740992::DOUBLE", bits), fill(sql, value))
 
 
 def may_be_marked(context: Context, node: Node) -> bool:
