@@ -143,7 +143,7 @@ async def test_waiving_survival_does_not_waive_the_quorum() -> None:
     site = Site()
     await site.run(soak="0", waive="survival")
     site.power("n3", on=False)
-    failed(await site.run(ROLLBACK, force=True), "upgrade.stopped", "control would have no quorum")
+    failed(await site.run(ROLLBACK, force=True), "upgrade.stopped", "the control group would have no quorum")
     assert site.machines["n1"].runs == site.machines["n2"].runs == NEW
 
 
