@@ -46,6 +46,14 @@ _SIZES: Mapping[str, LiteralString] = {
         ELSE abs($1) * greatest(1, abs($4) * $3 / abs($2), $5 * abs(ln(abs($2)))) END""",
 }
 """The size of a result. Each takes the result, the first operand and its size, and the last operand and its size."""
+_IN_MILLIONTHS: LiteralString = """CASE WHEN greatest(abs($1), abs($2), abs($3)) < 1e6::DOUBLE
+    AND $1 = round($1 * 1000000) / 1000000 AND $2 = round($2 * 1000000) / 1000000"""
+_QUICK: Mapping[str, LiteralString] = {
+    **dict.fromkeys("+-", f"{_IN_MILLIONTHS} THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END"),
+    "*": f"""{_IN_MILLIONTHS} AND abs($3 - round($3 * 1000000) / 1000000) <= abs($3) * 1e-15::DOUBLE
+        THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END""",
+}
+"""Amounts of money need no logarithm. Each takes two operands, their result, and what to do with other numbers."""
 _IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4"
 """Takes two values, and the errors that cancellation has left in them."""
 
@@ -85,7 +93,8 @@ def computed(context: Context, name: str, *given: Node) -> Node:
         if not may_cancel:
             return fill(_CORRECTED, value, call("abs", value), is_exact)
         sizes = [size_from(context, *pair) for pair in pairs]
-        return let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
+        slow = let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
+        return fill(_QUICK[name], *terms, value, slow) if name in _QUICK else slow
 
     formula = as_numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"is_formula": True}
     return formula | {"is_marked": True} if may_cancel else formula

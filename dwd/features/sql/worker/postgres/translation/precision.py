@@ -23,6 +23,9 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, fill
 IS_SHORT: LiteralString = "$1 = round($1, 11 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
 _MARK: LiteralString = "4096"
 """The least loss that a mark can tell. With fewer bits, many values would end in a mark by chance."""
+_MAY_END_IN_MARK: LiteralString = """(($1 * 4097 - ($1 * 4097 - $1) - $1) / ($1 + 1e-300::DOUBLE)
+    BETWEEN 1e-17::DOUBLE AND 3e-16::DOUBLE)"""
+"""A quick test: rounding off twelve bits (Veltkamp's splitting) moves the value just one or two steps from zero."""
 _CHOOSES_A_VALUE = frozenset(
     {"abs", "-", "min", "max", "greatest", "least", "nullif", "lag", "lead", "first_value", "last_value"}
 )
@@ -36,7 +39,8 @@ def let(body: Callable[..., Node], *values: Node) -> Node:
 
 def marked(value: Node, size: Node) -> Node:
     """Takes two variables. A value that has lost under six bits stays as it is, unless it happens to end in a mark."""
-    sql: LiteralString = f"""CASE WHEN $1 IS NULL OR $1 = 0 OR NOT abs($1) < 1e9::DOUBLE THEN $1
+    sql: LiteralString = f"""CASE WHEN $2 <= 64 * abs($1) AND NOT {_MAY_END_IN_MARK} THEN $1
+        WHEN $1 IS NULL OR $1 = 0 OR NOT abs($1) < 1e9::DOUBLE THEN $1
         WHEN {IS_SHORT} AND $2 < 9e15::DOUBLE
         AND $1 = round($1, greatest(14 - floor(log10($2 + 1e-11::DOUBLE))::INT, 0)) THEN $1
         WHEN $2 > 64 * abs($1) THEN $3 WHEN $4 >= {_MARK} THEN nextafter($1, 0::DOUBLE) ELSE $1 END"""
@@ -54,7 +58,8 @@ def _with_mark(value: Node, error: Node) -> Node:
 def size_of(value: Node) -> Node:
     """Takes a variable, whose value may be marked."""
     loss = let(lambda one: fill(f"CASE WHEN $1 >= {_MARK} THEN $1 ELSE 1 END", one), _loss(value))
-    sql: LiteralString = f"CASE WHEN NOT abs($1) < 1e9::DOUBLE THEN 1 WHEN {IS_SHORT} THEN 1 ELSE $2 END * abs($1)"
+    sql: LiteralString = f"""abs($1) * CASE WHEN NOT ({_MAY_END_IN_MARK} AND abs($1) < 1e9::DOUBLE) THEN 1
+        WHEN {IS_SHORT} THEN 1 ELSE $2 END"""
     return fill(sql, value, loss)
 
 
