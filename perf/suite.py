@@ -17,6 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glob("perf/*/bench_*.py"))}
 QUICK = {
     "store": "--quick",
+    "minio": "--rounds 3 --seconds 2 --concurrencies 16",
     "coding": "--blocks 24",
     "nodes": "--seconds 3 --simulated 1 10 100",
     "consensus": "--quick",

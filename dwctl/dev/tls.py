@@ -21,13 +21,14 @@ def offer_tls(folder: DevFolder) -> None:
     if folder.s3_certificate.exists():
         return
     processes.require_down(folder, "without TLS")
-    key, certificate = _self_signed()
+    key, certificate = self_signed("127.0.0.1")
     folder.s3_certificate.parent.mkdir(parents=True, exist_ok=True)
     write_whole(folder.s3_key, key, mode=0o600)
     write_whole(folder.s3_certificate, certificate)
 
 
-def _self_signed() -> tuple[str, str]:
+def self_signed(address: str) -> tuple[str, str]:
+    """Returns a key and its certificate for localhost and an IP address, both in PEM."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -37,7 +38,7 @@ def _self_signed() -> tuple[str, str]:
     key = cast("ec.EllipticCurvePrivateKey", load_pem_private_key(private, password=None))
     now = datetime.fromtimestamp(time(), UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "dwd development cluster")])
-    hosts = [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1"))]
+    hosts = [x509.DNSName("localhost"), x509.IPAddress(ip_address(address))]
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now - timedelta(hours=1))

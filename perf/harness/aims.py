@@ -9,7 +9,7 @@ KIB, MIB = 1024, 1024 * 1024
 SIZES = (4 * KIB, 64 * KIB, MIB, 16 * MIB)
 LARGE, CROWD, LISTED_KEYS = 128 * MIB, 64, 10_000
 
-SEAWEEDFS, CEPH, HEALTHY = "SeaweedFS", "Ceph", "healthy"
+MINIO, SEAWEEDFS, CEPH, HEALTHY = "MinIO", "SeaweedFS", "Ceph", "healthy"
 
 
 class State(StrEnum):
@@ -47,6 +47,13 @@ def ratios_wanted(case: Case) -> dict[str, float | None]:
         return {SEAWEEDFS: CLEAR_OF_SEAWEEDFS}
     lone_sync = case == Case(verb="put", size=4 * KIB, concurrency=1)  # SeaweedFS does not wait for the disk
     return {SEAWEEDFS: None if lone_sync else OF_SEAWEEDFS[case.verb].get(case.size), CEPH: OF_CEPH}
+
+
+def of_minio(case: Case) -> float:
+    """Return the least ratio to MinIO's rate, with TLS everywhere."""
+    if case.verb == "delete":
+        return 3.0
+    return 1.0 if case.concurrency == 1 else dict(zip(SIZES, (2.5, 1.5, 1.25, 1.2), strict=True)).get(case.size, 1.0)
 
 
 def of_etcd(verb: str, concurrency: int) -> float:

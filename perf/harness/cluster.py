@@ -16,6 +16,7 @@ from typing import Any
 import boto3
 from botocore.config import Config
 
+from dwctl.dev.layout import DevFolder
 from perf.harness import s3_load
 
 DWCTL = [sys.executable, "-m", "dwctl.main"]
@@ -66,6 +67,8 @@ class Store:
     name: str
     s3: dict[str, Any]
     pids: list[int]
+    authority: Path | None = None
+    """The certificate that clients trust, if the endpoints use TLS."""
 
     def client(self) -> Any:
         return boto3.client(
@@ -74,6 +77,7 @@ class Store:
             aws_access_key_id=self.s3["access_key"],
             aws_secret_access_key=self.s3["secret_key"],
             region_name=self.s3["region"],
+            verify=self.authority and str(self.authority),
             config=Config(s3={"addressing_style": "path"}),
         )
 
@@ -84,7 +88,8 @@ class Store:
         """Load the first gateway, or with `spread` all of them. `load` holds the other fields of `s3_load.Load`."""
         endpoints = self.s3["endpoints"] if spread else [self.s3["endpoint"]]
         keys = {name: self.s3[name] for name in ("access_key", "secret_key", "region")}
-        return s3_load.run(s3_load.Load(endpoints=endpoints, **keys, **load))
+        authority = self.authority.read_text() if self.authority else ""
+        return s3_load.run(s3_load.Load(endpoints=endpoints, authority=authority, **keys, **load))
 
     def cpu_seconds(self) -> float:
         """Return the user and system time of all daemons so far."""
@@ -128,15 +133,21 @@ class Cluster(Store):
         profile: str = "rs-4-2",
         root: Path | None = None,
         environment: Mapping[str, str] | None = None,
+        tls: bool = False,
     ) -> Cluster:
         """Start one. `environment` is added to that of its daemons. Where it does not come up none of them is left."""
         folder.mkdir(parents=True, exist_ok=True)
-        command = ("dev", "up", "--nodes", str(nodes), "--profile", profile, "--dir", str(folder))
+        command = ("dev", "up", "--nodes", str(nodes), "--profile", profile, "--dir", str(folder), *["--tls"] * tls)
         try:
-            return cls(folder, dwctl(folder, *command, root=root, environment=environment), root)
+            cluster = cls(folder, dwctl(folder, *command, root=root, environment=environment), root)
         except BaseException:
             dwctl(folder, "dev", "down", "--dir", str(folder), check=False, root=root)
             raise
+        if tls:
+            endpoints = [one.replace("http:", "https:") for one in cluster.s3["endpoints"]]
+            cluster.s3 |= {"endpoint": endpoints[0], "endpoints": endpoints}
+            cluster.authority = DevFolder(root=folder).s3_certificate
+        return cluster
 
     @classmethod
     def existing(cls, folder: Path) -> Cluster:

@@ -61,6 +61,8 @@ class Load:
     """Gives up what is under way after `seconds`, instead of waiting for it."""
     pause_seconds: float = 0.0
     """Each worker waits so long after each operation."""
+    authority: str = ""
+    """The certificate to trust, in PEM."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -165,6 +167,7 @@ def run(load: Load) -> Result:
 
 
 def _store(load: Load, url: str) -> Any:
+    trust: Any = {"root_certificate": load.authority} if load.authority else {}
     return S3Store(
         load.bucket,
         endpoint=url,
@@ -173,7 +176,7 @@ def _store(load: Load, url: str) -> Any:
         region=load.region,
         virtual_hosted_style_request=False,
         disable_bulk_delete=True,
-        client_options={"allow_http": True, "timeout": TIMEOUT},
+        client_options={"allow_http": True, "timeout": TIMEOUT, **trust},
         retry_config={"max_retries": 0},
     )
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import shutil
+import ssl
 import subprocess
 import sys
 import time
 import urllib.error
 import urllib.request
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from perf.harness.cluster import Store
@@ -39,8 +40,10 @@ class Peer(Store, ABC):
             _ = member.wait()
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def _spawn(self, name: str, command: Sequence[str], cwd: Path | None = None) -> None:
-        environment = {**os.environ, "HOME": str(self.folder)}
+    def _spawn(
+        self, name: str, command: Sequence[str], cwd: Path | None = None, environment: Mapping[str, str] | None = None
+    ) -> None:
+        environment = {**os.environ, **(environment or {}), "HOME": str(self.folder)}
         with (self.folder / f"{name}.log").open("ab") as log:
             member = subprocess.Popen(command, stdout=log, stderr=log, cwd=cwd or self.folder, env=environment)
         self._members.append(member)
@@ -62,15 +65,16 @@ class Peer(Store, ABC):
             "region": "us-east-1",
         }
 
-    def _answering(self, url: str) -> None:
+    def _answering(self, url: str, *, until_ok: bool = False) -> None:
         until = time.monotonic() + START_SECONDS
+        context = ssl.create_default_context(cafile=self.authority) if self.authority else None
         while time.monotonic() < until:
             try:
-                with urllib.request.urlopen(url, timeout=2.0):
+                with urllib.request.urlopen(url, timeout=2.0, context=context):
                     return
-            except urllib.error.HTTPError:
-                return
-            except OSError:
+            except OSError as error:
+                if isinstance(error, urllib.error.HTTPError) and not until_ok:
+                    return
                 time.sleep(0.2)
         sys.exit(f"{self.name} does not answer at {url}:\n{self._last_words()}")
 

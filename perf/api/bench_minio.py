@@ -1,0 +1,151 @@
+"""Six nodes beside six of MinIO, with TLS to clients and between nodes, in alternating rounds.
+
+Both stores run all the time, and are loaded in turn by the same client. Each cell gives the median ratio of the rounds
+with the lowest and the highest, and the CPU time of a request beside what its parts must cost. `minio` must be on PATH.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import sys
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import product
+from pathlib import Path
+from statistics import median
+
+from rich.console import Console
+from rich.table import Table
+
+from perf.harness import unit_costs
+from perf.harness.aims import CROWD, KIB, MIB, SIZES, Case, judged, of_minio
+from perf.harness.cluster import Cluster, Store
+from perf.harness.percentiles import percentiles_ms
+from perf.harness.report import case_name
+from perf.peers.minio import MinIO, enter_namespace
+
+BUCKET = "yardstick"
+PUT_BYTES_MAX = 512 * MIB
+STORED_BYTES, STORED_MAX = 256 * MIB, 256
+"""Reads go round so many objects."""
+DELETED_KEYS = 1_000
+STORE_SECONDS_MAX = 600.0
+WIDTH_IN_FILES = 160
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Round:
+    """What one store did in one round of a case."""
+
+    rate: float
+    cpu_ms: float
+    p99_of_p50: float
+
+
+def fill(store: Store, prefix: str, size: int, count: int) -> None:
+    load = {"verb": "put", "size": size, "concurrency": 16, "seconds": STORE_SECONDS_MAX, "count": count}
+    if errors := store.ask(spread=True, bucket=BUCKET, prefix=prefix, **load).errors:
+        sys.exit(f"{store.name} cannot store objects: {errors[0]}")
+
+
+def one_round(store: Store, case: Case, seconds: float, *, is_first: bool) -> Round:
+    prefix, stored = f"{case.verb}-{case.size}", max(1, min(STORED_MAX, STORED_BYTES // case.size))
+    count = {"put": max(case.concurrency, PUT_BYTES_MAX // case.size), "get": sys.maxsize, "delete": DELETED_KEYS}
+    if case.verb == "put":
+        prefix += f"-{os.urandom(4).hex()}"
+    elif case.verb == "delete" or is_first:
+        fill(store, prefix, case.size, DELETED_KEYS if case.verb == "delete" else stored)
+    os.sync()
+    before = store.cpu_seconds()
+    load = {"verb": case.verb, "size": case.size, "concurrency": case.concurrency, "count": count[case.verb]}
+    result = store.ask(spread=True, bucket=BUCKET, prefix=prefix, seconds=seconds, stored=stored, **load)
+    if result.errors:
+        sys.exit(f"{store.name} failed in {case_name(case)}: {result.errors[0]}")
+    done, (p50, _, p99) = len(result.latencies), percentiles_ms(result.latencies)
+    return Round(
+        rate=done / result.seconds,
+        cpu_ms=(store.cpu_seconds() - before) / done * 1e3,
+        p99_of_p50=p99 / p50,
+    )
+
+
+def measure(stores: Sequence[Store], case: Case, seconds: float, rounds: int) -> dict[Store, list[Round]]:
+    """The order is reversed in every other round, so that no store always runs into the leftovers of another."""
+    found: dict[Store, list[Round]] = {store: [] for store in stores}
+    for number in range(rounds):
+        for store in stores[:: -1 if number % 2 else 1]:
+            found[store].append(one_round(store, case, seconds, is_first=not number))
+    return found
+
+
+def ratio(ours: Sequence[Round], theirs: Sequence[Round], aim: float | None) -> str:
+    each = [one.rate / other.rate for one, other in zip(ours, theirs, strict=True)]
+    return f"{judged(median(each), least=aim)} [{min(each):.2f}, {max(each):.2f}]"
+
+
+def row(case: Case, found: dict[Store, list[Round]], costs: unit_costs.UnitCosts) -> list[str]:
+    ours, minio, *others = found.values()
+    rate = median(one.rate for one in ours)
+    return [
+        case_name(case),
+        f"{rate * case.size / 1e6:,.0f} MB/s" if case.size >= MIB else f"{rate:,.0f}/s",
+        ratio(ours, minio, of_minio(case)),
+        *(ratio(ours, other, None) for other in others),
+        *(f"{median(one.cpu_ms for one in each):.1f}" for each in found.values()),
+        f"{costs.floor_ms(case):.1f}",
+        f"{median(one.p99_of_p50 for one in ours):.1f}",
+    ]
+
+
+def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None) -> list[Store]:
+    """Returns this tree's cluster, MinIO, and the other tree's cluster if there is one."""
+    ours = Cluster.up(scratch / "dwd", tls=True)
+    ending.callback(ours.down)
+    minio = MinIO(scratch / "minio")
+    ending.callback(minio.down)
+    minio.up()
+    if against is None:
+        return [ours, minio]
+    other = Cluster.up(scratch / "against", root=against.resolve(), tls=True)
+    ending.callback(other.down)
+    return [ours, minio, other]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=4.0, help="of one round")
+    parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, help="object sizes in bytes")
+    parser.add_argument("--concurrencies", type=int, nargs="+", default=(1, 16, CROWD), help="requests at once")
+    parser.add_argument("--verbs", nargs="+", choices=("put", "get", "delete"), default=("put", "get", "delete"))
+    parser.add_argument("--against", type=Path, help="another tree of this project, measured as a third store")
+    options = parser.parse_args()
+    if not MinIO.installed():
+        sys.exit("minio is not on PATH: install conda-forge's minio-server")
+    enter_namespace()
+    grid = product(options.sizes, options.verbs, options.concurrencies)
+    cases = [Case(verb=verb, size=size, concurrency=count) for size, verb, count in grid]
+    cases = [one for one in cases if one.verb != "delete" or (one.size == 4 * KIB and one.concurrency > 1)]
+    console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
+    with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch, contextlib.ExitStack() as ending:
+        costs = unit_costs.measure(Path(scratch))
+        stores = start(ending, Path(scratch), options.against)
+        for store in stores:
+            store.make_bucket(BUCKET)
+            fill(store, "warm", MIB, 48)
+        ratios = [f"over {one.name} (aim) [lowest, highest]" for one in stores[1:]]
+        times = [f"ms of CPU: {one.name}" for one in stores]
+        table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)
+        for case in cases:
+            cells = row(case, measure(stores, case, options.seconds, options.rounds), costs)
+            console.print("  ".join(cells), style="dim")
+            table.add_row(*cells)
+    console.print(table, str(costs))
+    sys.exit(1 if any("!" in str(cell) for cell in table.columns[2].cells) else 0)
+
+
+if __name__ == "__main__":
+    main()
