@@ -124,7 +124,8 @@ def main() -> None:
     parser.add_argument("--against", type=Path, help="another tree of this project, measured as a third store")
     options = parser.parse_args()
     if not MinIO.installed():
-        sys.exit("minio is not on PATH: install conda-forge's minio-server")
+        print("MinIO was not measured: install conda-forge's minio-server, and put it on PATH")
+        return
     enter_namespace()
     grid = product(options.sizes, options.verbs, options.concurrencies)
     cases = [Case(verb=verb, size=size, concurrency=count) for size, verb, count in grid]
@@ -136,14 +137,14 @@ def main() -> None:
         for store in stores:
             store.make_bucket(BUCKET)
             fill(store, "warm", MIB, 48)
-        ratios = [f"over {one.name} (aim) [lowest, highest]" for one in stores[1:]]
+        ratios = [f"over {one.name}" for one in stores[1:]]
         times = [f"ms of CPU: {one.name}" for one in stores]
         table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)
         for case in cases:
             cells = row(case, measure(stores, case, options.seconds, options.rounds), costs)
             console.print("  ".join(cells), style="dim")
             table.add_row(*cells)
-    console.print(table, str(costs))
+    console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.\n" + str(costs))
     sys.exit(1 if any("!" in str(cell) for cell in table.columns[2].cells) else 0)
 
 
