@@ -7,6 +7,7 @@ import os
 import socket
 import threading
 import time
+import timeit
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,7 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from perf.harness.aims import MIB, Case
 
-REPEATS = 64
+REPEATS, BATCHES = 16, 7
 STORED_SHARE, REMOTE_SHARE = 6 / 4, 5 / 6
 """With 4+2 on six nodes, a gateway has one fragment of six itself."""
 
@@ -67,7 +68,5 @@ def _socket_ms(content: bytes) -> float:
 
 
 def _cpu_ms(work: Callable[[], object]) -> float:
-    began = time.process_time()
-    for _ in range(REPEATS):
-        work()
-    return (time.process_time() - began) / REPEATS * 1e3
+    """Returns the time of the fastest batch, because noise only adds to it."""
+    return min(timeit.repeat(work, timer=time.process_time, number=REPEATS, repeat=BATCHES)) / REPEATS * 1e3
