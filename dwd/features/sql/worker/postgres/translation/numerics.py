@@ -34,7 +34,9 @@ _FITS: LiteralString = "$1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::IN
 """Takes a term of a sum and the size of the sum."""
 _OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE ELSE $5 END"
 _SIZES: Mapping[str, LiteralString] = {
-    **dict.fromkeys("+-%", "greatest($3, $5)"),
+    "+": "greatest($3, $5)",
+    "-": "greatest($3, $5)",
+    "%": "greatest($3, $5)",
     "*": "greatest($3 * abs($4), abs($2) * $5)",
     "/": f"greatest($3, abs($1) * {_OF_DIVISOR}) / abs($4)",
     "sqrt": "CASE WHEN $1 = 0 THEN 0 ELSE $3 / $1 END",
@@ -48,8 +50,10 @@ _SIZES: Mapping[str, LiteralString] = {
 """The size of a result. Each takes the result, the first operand and its size, and the last operand and its size."""
 _IN_MILLIONTHS: LiteralString = """CASE WHEN greatest(abs($1), abs($2), abs($3)) < 1e6::DOUBLE
     AND $1 = round($1 * 1000000) / 1000000 AND $2 = round($2 * 1000000) / 1000000"""
+_QUICK_SUM: LiteralString = f"{_IN_MILLIONTHS} THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END"
 _QUICK: Mapping[str, LiteralString] = {
-    **dict.fromkeys("+-", f"{_IN_MILLIONTHS} THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END"),
+    "+": _QUICK_SUM,
+    "-": _QUICK_SUM,
     "*": f"""{_IN_MILLIONTHS} AND abs($3 - round($3 * 1000000) / 1000000) <= abs($3) * 1e-15::DOUBLE
         THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END""",
 }
