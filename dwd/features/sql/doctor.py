@@ -23,7 +23,7 @@ RISKS = (
 
 @check(
     "sql-sandbox",
-    "The sandbox of SQL workers is incomplete",
+    "The sandbox of SQL workers lacks a protection",
     "An attacker who breaks out of DuckDB can do more harm. "
     "A node that cannot hide its files rejects queries, unless sql.sandbox_required is off.",
     Source.MACHINES,
