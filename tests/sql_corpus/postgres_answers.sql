@@ -1472,7 +1472,7 @@ select stddev(v), var_pop(v), (select variance(id) from t where id > 9) from (va
 select stddev(i) over (order by id rows 1 preceding), variance(b) over () > 0 from t order by id
 select s, count(*) from (select stddev(g) s from generate_series(10, 49) g group by g / 10) q group by s
 select round(stddev(1700000000000000 + g * 1000000000::bigint), -3) from generate_series(1, 100) g
-select count(*) from (select g / 3.0 x from generate_series(1, 9) g) a join (select g / 3.0 + 0 x from generate_series(1, 9) g) b on a.x = b.x -- refused
+select count(*) from (select g / 3.0 x from generate_series(1, 9) g) a join (select g / 3.0 + 0 x from generate_series(1, 9) g) b on a.x = b.x
 with a as (select id, n / 7 - 1 v from t) select id from a, (select max(v) m from a) b where v = m
 select count(*) from (select g / 3.0 x from generate_series(1, 100) g) a join (select sum(g / 3.0) x from generate_series(1, 100) g group by g) b using (x)
 select count(*) from (select g / 3.0 from generate_series(1, 100) g union select sum(g / 3.0) from generate_series(1, 100) g group by g) b
