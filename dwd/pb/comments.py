@@ -1386,6 +1386,7 @@ COMMENTS = {
     'dwd.admin.v1.SettingsInUse.version': "The settings version in this node's copy of the control group.",
     'dwd.admin.v1.SettingsInUseRequest.catch_up': 'If true, the node first tries to catch up with the control group.',
     'dwd.admin.v1.SettingsRollback.name': 'If set, rolls back only this setting.',
+    'dwd.admin.v1.SettingsRollback.skip': 'Settings that keep their current values.',
     'dwd.admin.v1.SettingsRollback.to': 'The version to roll back to. If absent, the last change is undone.',
     'dwd.admin.v1.ShardDecision.action': 'One of "split", "merge" or "move".',
     'dwd.admin.v1.ShardDecision.held': 'The reason why the action was not taken.',

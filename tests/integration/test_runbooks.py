@@ -115,7 +115,6 @@ def test_settings_stay_when_the_layout_cannot_be_rolled_back(tmp_path: Path) -> 
         assert "apply: " in refused.err
         assert "NOT undone" not in refused.err
         assert values() == ["2", "on"]
-        assert "paused" not in [one["state"] for one in ask("worker", "list")["workers"]]
 
         ask("bucket", "set-profile", "photos", "replica-2", "--yes")
         assert executed(cluster, *words)["apply"]["state"] == "done"
@@ -133,14 +132,15 @@ def test_no_other_layout_is_applied_when_the_earlier_settings_turn_on_automatic_
         ask("device", "undrain", device, "--yes")
         until("the device is back", lambda: ask("layout", "show")["epochs"][0]["devices"] == 3)
         earlier = ask("settings", "set", "scrub.period=14")["version"]
+        ask("settings", "set", "scrub.period=2")
         executed(cluster, "configuration-rollback", ALONE)  # the layout now lacks a device, which the worker would add
         epoch, slow = ask("layout", "show")["epoch"], tmp_path / "slow.yaml"
         source = shipped()["configuration-rollback"]
-        slow.write_text(source.replace("  - id: still_manual", "  - {id: stall, wait: 12s}\n  - id: still_manual"))
+        slow.write_text(source.replace("  - id: apply", "  - {id: stall, wait: 12s}\n  - id: apply"))
 
         executed(cluster, str(slow), f"settings={earlier}", f"epoch={epoch - 2}", ALONE)
         assert ask("layout", "show")["epochs"][0]["devices"] == 2
-        assert "paused" not in [one["state"] for one in ask("worker", "list")["workers"]]
+        assert ask("settings", "get", "layout.automatic")["value"] == "off"
 
 
 def test_objects_are_restored(tmp_path: Path) -> None:

@@ -135,13 +135,13 @@ async def apply_plan(
     return await until_uncontended("the settings", attempt, conflict="meta.settings_changed", busy=busy)
 
 
-def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Snapshot) -> Plan:
+def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collection[str], snapshot: Snapshot) -> Plan:
     """Plans a version that undoes what came after version `to`, or else the last change.
 
-    With a name it does so for that setting alone. Raises NotFound settings.no_such_version or settings.no_history, and
-    whatever `check_edits` raises.
+    With a name it does so for that setting alone, and never for those in `skip`. Raises NotFound
+    settings.no_such_version or settings.no_history, and whatever `check_edits` raises.
     """
-    changes = [row for row in snapshot.changes if name in {"", split_key(row.key)[0]}]
+    changes = [row for row in snapshot.changes if (one := split_key(row.key)[0]) not in skip and name in {"", one}]
     if to is None:
         if not changes:
             raise NotFound(

@@ -5,8 +5,6 @@ description: |
   If the layout is refused, the settings are restored, unless someone else has changed them since.
   An applied layout is never undone.
   Automatic layouts stay off after a layout rollback; otherwise the cluster would replace the layout immediately.
-  To roll back both, the worker `blocks.layout` is paused and then resumed. On a node that becomes unreachable
-  meanwhile, resume it with `dwctl worker set blocks.layout --resume`.
   Roll back each node's `dwd.toml` manually.
 parameters:
   settings: {type: integer, default: -1, description: Settings version to roll back to; -1 keeps the current settings.}
@@ -22,6 +20,7 @@ steps:
     with:
       rollback:
         to: ${{ params.settings }}
+        skip: "${{ params.layout ? ['layout.automatic'] : [] }}"
     keep: >-
       {'base': result.base_version, 'changes': result.changes,
       'told': result.effects.map(e, e.name + '=' + e.after) + result.dangers}
@@ -64,20 +63,6 @@ steps:
     approve: Roll back to the earlier layout? This moves ${{ human_bytes(steps.staged.moved) }}.
     role: operator
     count: ${{ params.approvals }}
-  # A pause that misses a node fails, and a failed step is not undone. So this step carries the undo.
-  - id: pausing
-    title: Log that the layout worker is being paused
-    if: params.layout && params.settings >= 0 && steps.planned.changes
-    notify: Pausing the worker blocks.layout, because the earlier settings may turn on automatic layouts.
-    undo:
-      - {id: unpause, do: Admin/SetWorker, with: {name: blocks.layout, paused: false}, idempotent: true}
-  - id: pause
-    title: Pause the layout worker on all reachable nodes
-    if: params.layout && params.settings >= 0 && steps.planned.changes
-    do: Admin/SetWorker
-    with: {name: blocks.layout, paused: true}
-    idempotent: true
-    optional: true
   - id: settings
     title: Apply the earlier settings
     if: params.settings >= 0 && steps.planned.changes
@@ -85,6 +70,7 @@ steps:
     with:
       rollback:
         to: ${{ params.settings }}
+        skip: "${{ params.layout ? ['layout.automatic'] : [] }}"
       # Turning off automatic layouts created one version.
       if_version: "${{ steps.planned.base + (params.layout && steps.automatic ? 1 : 0) }}"
     keep: result.version
@@ -101,12 +87,6 @@ steps:
           rollback:
             to: ${{ steps.settings - 1 }}
           if_version: ${{ steps.unchanged }}
-  - id: still_manual
-    title: Keep automatic layouts off, which the earlier settings may have turned on
-    if: params.layout && params.settings >= 0 && steps.planned.changes
-    do: Layouts/SetLayoutAutomatic
-    with: {automatic: false}
-    idempotent: true
   - id: apply
     title: Apply the earlier layout
     if: params.layout && steps.staged.changes
@@ -114,14 +94,6 @@ steps:
     with:
       hash: ${{ steps.staged.hash }}
     keep: result.epoch
-  - id: resume
-    title: Resume the layout worker on all reachable nodes
-    if: params.layout && params.settings >= 0 && steps.planned.changes
-    do: Admin/SetWorker
-    with: {name: blocks.layout, paused: false}
-    idempotent: true
-    retry: {attempts: 3, pause: 5s}
-    optional: true
   - id: tell
     title: Notify the team
     notify: >-

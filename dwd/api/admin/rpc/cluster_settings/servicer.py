@@ -81,7 +81,8 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             return plan_edits(self._context, [self._edit(one) for one in request.wishes], snapshot)
         back = request.rollback
         name = back.name and setting_named(self._context, back.name).name
-        return plan_rollback(self._context, back.to if back.HasField("to") else None, name, snapshot)
+        skip = {setting_named(self._context, one).name for one in back.skip}
+        return plan_rollback(self._context, back.to if back.HasField("to") else None, name, skip, snapshot)
 
     def _edit(self, requested: pb.SettingWish) -> SettingEdit:
         setting = setting_named(self._context, requested.name)
