@@ -1479,3 +1479,48 @@ select count(*) from (select g / 3.0 from generate_series(1, 100) g union select
 select g from generate_series(1, 3) g where g / 3.0 in (select sum(h / 3.0) from generate_series(1, 3) h group by h)
 select g from (select g, g / 3.0 x, sum(g / 3.0) over (order by g) c from generate_series(1, 5) g) s where c > x order by 1
 select avg(x) - min(x) from (select 1700000000000000 + g * g x from generate_series(1, 3) g) v -- refused
+
+-- Quotients as keys
+select v, count(*) from (values (1 / 3.0 - 1), (1000 + 1 / 3.0 - 1001)) x(v) group by v -- refused
+select count(*) from (values (1 / 3.0 + 1), (1 / 3.0 + 2 - 1)) x(v) group by v having count(*) > 1 -- refused
+select v + 0 w, count(*) from (values (1 / 3.0 - 1), (1000 + 1 / 3.0 - 1001)) x(v) group by 1 -- refused
+select v + 0 w, count(*) from (values (1 / 3.0 - 1), (1000 + 1 / 3.0 - 1001)) x(v) group by w -- refused
+select distinct * from (select id + 1 / 3.0 - id v from t union all select 1e6 + 1 / 3.0 - 1e6) x -- refused
+select distinct on (b + 1 / 3.0 - b) id from t order by b + 1 / 3.0 - b, id -- refused
+select count(distinct b + 1 / 3.0 - b) from t -- refused
+select count(*) over (partition by b + 1 / 3.0 - b) from t order by id -- refused
+select count(*) from (select 1 / 3.0 - 1 v) x join (select 1000 + 1 / 3.0 - 1001 v) y using (v) -- refused
+select * from (select 1 / 3.0 - 1 v) x natural join (select 1000 + 1 / 3.0 - 1001 v) y -- refused
+with x as (select id, b + 1 / 3.0 - b v from t) select count(*) from x, x y where x.v = y.v -- refused
+select 1 / 3.0 - 1 in (select 1000 + 1 / 3.0 - 1001) -- refused
+select 1234567 in (select 1 / 3.0 + 2 / 3.0 + 1234566) -- refused
+select (1, 1 / 3.0 - 1) in (select 1, 1000 + 1 / 3.0 - 1001) -- refused
+select 1 / 3.0 - 1 union select 1000 + 1 / 3.0 - 1001 -- refused
+select 1 / 3.0 - 1 intersect select 1000 + 1 / 3.0 - 1001 -- refused
+select count(*) from (select 1 / 3.0 - 1 except all select 1000 + 1 / 3.0 - 1001) x -- refused
+select 1 where false union select 1 / 3.0 - 1 union select 1000 + 1 / 3.0 - 1001 -- refused
+select id, round(b % 1000 + 1 / 3.0 - b % 1000, 3), count(*) from t group by id, b % 1000 + 1 / 3.0 - b % 1000 order by id
+select n / 7 * 100 v, count(*) from t where id < 5 group by 1 having count(*) > 0 order by 1
+select n / 7 * 100 v, o, count(*) from t group by rollup (v, o) order by 1, 2, 3
+select distinct o, n / 7 - 1 from t order by 1, 2
+select distinct n - avg(n) over () d from t order by d limit 3
+select distinct sum(n) / 7 * 100 from t group by o order by 1
+select o, count(distinct n / 7 - 1), sum(distinct n / 7 * 100) from t group by o order by o
+select id, count(*) over (partition by o, n / 7 * 100) from t order by id
+select 'a', 1 / 3.0 * 100 union select 'b', 1 / 3.0 * 100 union select 'b', 1 / 3.0 + 1 order by 1, 2
+with x as (select id, n / 7 - 1 v from t) select * from x except select * from x where id > 2 order by id
+with x as (select id, n / 7 - 1 v from t) select id from x where v in (select max(v) from x) or v < all (select v from x where id <> 2 and v is not null) order by id
+with x as (select id, n / 7 - 1 v from t) select x.id, y.id from x left join x y using (v) order by 1
+with x as (select id, n / 7 - 1 v from t) select x.id, y.id from x left join x y on x.v = y.v order by 1
+with x as (select id, n / 7 - 1 v from t) select x.id, y.id from x full join x y on x.v = y.v order by 1, 2
+select id, (select count(distinct u.n / 7 - t.id) from t u where u.id <= t.id) from t order by id
+select o from t group by o having sum(n) / 7 * 100 in (select n / 7 * 100 from t) order by 1
+select n / 100 * 100 = any (array[2.5, 0]) from t order by id
+select array_agg(100 + n / 4 - 100 order by id) from t
+select array_agg(distinct n / 4 - 1) from t
+with recursive r(v) as (select 1 / 3.0 union all select v + 1 from r where v < 3) select * from r order by 1
+with recursive r(v) as (select 1 / 3.0 union select v + 1 from r where v < 3) select * from r -- refused
+select count(*) from (select distinct g / 7.0 * 100 - g from generate_series(1, 20000) g) x
+select count(*) from (select id + 1 / 3.0 - id v from t) x join (select b + 1 / 3.0 - b v from t where id = 1) y using (v) -- refused
+select * from (values (1 / 3.0 - 1)) x(v) natural join (select 1000 + id / 3.0 - 1001 v from t) y -- refused
+select * from (select id / 3.0 - 1 v from t) x natural join (select 1000 + id / 3.0 - 1001 v from t) y -- refused

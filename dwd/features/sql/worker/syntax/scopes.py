@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import arguments, children, nodes
-from dwd.features.sql.worker.syntax.expressions import literal_of, select
+from dwd.features.sql.guard.tree import arguments, children, function_name, nodes
+from dwd.features.sql.worker.syntax.expressions import literal_of, operands, select
 
 _OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
 
@@ -162,6 +162,12 @@ def alias_of(source: Node) -> str:
 
 def is_plain_star(item: Node) -> bool:
     return item["class"] == "STAR" and {field for field, value in item.items() if value} <= _OF_PLAIN_STAR
+
+
+def has_star(node: Node) -> bool:
+    if function_name(node) == "count" and all(one.get("relation_name") for one in arguments(node)):
+        return any(one.get("columns") for one in arguments(node))
+    return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(has_star, operands(node)))
 
 
 def sort_keys(node: Node) -> list[Node]:

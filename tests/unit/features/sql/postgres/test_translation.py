@@ -34,6 +34,8 @@ ANSWERS = {
     "(select sum(v / 10) = 100 from (select 1.0 v from generate_series(1, 1000)) x)": "t",
     "(select sum(n * (1 - i / 100.0)) from t)": "1211.8193",
     "1000000 + 1 / 3.0 - 1000000": "0.33333333",
+    "array[1000000 + 1 / 3.0 - 1000000]": "{0.33333333}",
+    "(select array_agg(1000000 + 1 / 3.0 - 1000000))": "{0.33333333}",
     "(select round(variance(v), 2) from (values (1000000.1), (1000000.2)) x(v))": "0.01",
     "case when i > 9 then i / 3.0 - 1 else 1 / 1024.0 / 1024 end::float8": "9.5367431640625e-07",
     "(0 / 3.0 + nullif(i, 7)) is null": "t",

@@ -6,7 +6,8 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import ranked
+from dwd.features.sql.worker.postgres.translation.numerics import known_digits, may_be_inexact, ranked
+from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
 
@@ -21,6 +22,8 @@ def _collected(context: Context, value: Node, *separator: Node) -> Node:
             raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
         node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
+    if function_name(node) == "array_agg" and may_be_inexact(context, value):
+        return for_each(node, known_digits(context, value, element_of("DOUBLE[]")))
     return node
 
 

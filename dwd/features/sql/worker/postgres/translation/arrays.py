@@ -7,8 +7,9 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
+from dwd.features.sql.worker.postgres.translation.keys import checked_subquery
 from dwd.features.sql.worker.postgres.translation.literals import array, typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_key, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import as_float
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
@@ -16,8 +17,7 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, fill, lit
 
 def subquery(context: Context, node: Node) -> Node | None:
     _quantified(context, node)
-    is_inexact = "child" in node and may_be_inexact(context, node["child"])
-    return node | {"child": as_key(context, node["child"])} if is_inexact else None
+    return checked_subquery(context, node) if "child" in node and context.may_have_numerics else None
 
 
 def _quantified(context: Context, node: Node) -> None:
@@ -37,8 +37,10 @@ def _quantified(context: Context, node: Node) -> None:
 
 
 def constructor(context: Context, node: Node) -> None:
-    for element in node.get("children", ())[:1]:
+    elements = node.get("children", [])
+    for element in elements[:1]:
         require_one_dimension(context, element)
+    elements[:] = [as_float(context, one) for one in elements]
 
 
 def require_one_dimension(context: Context, element: Node) -> None:

@@ -9,10 +9,10 @@ from dwd.features.sql.guard.tokens import Kind, fold, tokens
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
-from dwd.features.sql.worker.syntax.scopes import first_select, name_of, sort_keys
+from dwd.features.sql.worker.syntax.scopes import first_select, has_star, name_of, sort_keys
 
 SET_FUNCTIONS = frozenset(
     {f"{kind}_array_elements{text}" for kind in ("json", "jsonb") for text in ("", "_text")}
@@ -56,15 +56,15 @@ class ColumnNames:
                 column = {"class": "COLUMN_REF", "type": "COLUMN_REF", "scope": query["scope"]}
                 items[:] = [column | {"column_names": [f"col{at}"], "alias": f"column{at + 1}"} for at in numbers]
         names = [self._folded(one.get("alias") or self._name(one)[0]) for one in items]
-        query["postgres_names"] = ["" if _has_star(one) else name for one, name in zip(items, names, strict=True)]
+        query["postgres_names"] = ["" if has_star(one) else name for one, name in zip(items, names, strict=True)]
         counts, aliases = Counter(names), {fold(one.get("alias", "")) for one in items}
-        has_star = any(one["class"] == "STAR" for one in items)
+        with_star = any(one["class"] == "STAR" for one in items)
         for item, name in zip(items, names, strict=True):
             # In a subquery, a new name must neither hide a column nor replace one such as "count_star()" that is used.
             is_free = counts[name] == 1 and not any("(" in one for one in self._quoted)
-            is_taken = name in aliases or (has_star and not is_result)
+            is_taken = name in aliases or (with_star and not is_result)
             hides_column = is_taken and any(one.get("column_names") == [name] for one in nodes(item))
-            keeps_name = item["class"] == "COLUMN_REF" or hides_column or _has_star(item)
+            keeps_name = item["class"] == "COLUMN_REF" or hides_column or has_star(item)
             if "alias" in item or (not keeps_name and (is_result or is_free)):
                 item["alias"] = name
 
@@ -130,7 +130,7 @@ def table_function(_: Context, table: Node) -> Node | None:
 def set_operation(context: Context, node: Node) -> None:
     """An untyped string takes the type of its column in the other queries. DuckDB would make the column text."""
     lists = [first_select(one)["select_list"] for one in node["children"]]
-    if "NAME" in node["setop_type"] or any(_has_star(item) for items in lists for item in items):
+    if "NAME" in node["setop_type"] or any(has_star(item) for items in lists for item in items):
         return
     for at, column in enumerate(zip(*lists, strict=False)):
         others = (context.type_of(one) for one in column if not context.is_untyped(one))
@@ -144,7 +144,7 @@ def set_operation(context: Context, node: Node) -> None:
 def recursive_query(context: Context, node: Node) -> None:
     """DuckDB would round the values of each step to the scale of the first row."""
     for first, step in zip(*(first_select(node[side])["select_list"] for side in ("left", "right")), strict=False):
-        if _has_star(first) or _has_star(step):
+        if has_star(first) or has_star(step):
             return
         start, later = context.type_of(first), context.type_of(step)
         has_more = later in {"FLOAT", "DOUBLE"} or digits_of(later)[1] > digits_of(start)[1]
@@ -161,7 +161,7 @@ def format_result(context: Context) -> None:
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
             query["select_list"][at] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
-        elif not _has_star(item) and may_be_inexact(context, item):
+        elif not has_star(item) and may_be_inexact(context, item):
             query["select_list"][at] = as_float(context, bare) | name
         elif function_name(item) == "row" or is_whole_row(context, item):
             if any(
@@ -172,17 +172,8 @@ def format_result(context: Context) -> None:
 
 
 def _correct_united(context: Context, query: Node) -> None:
-    """Corrects the quotients of UNION ALL. The other set operations compare them."""
     for part in query["children"] if query["type"] == "SET_OPERATION_NODE" else ():
-        corrected = as_float if query["setop_type"] == "UNION" and query.get("setop_all", True) else as_key
-        if corrected is as_float:
-            _correct_united(context, part)
+        _correct_united(context, part)
         for at, item in enumerate(part.get("select_list", ())):
-            if not _has_star(item) and may_be_inexact(context, item):
-                part["select_list"][at] = corrected(context, item | {"alias": ""}) | {"alias": name_of(item)}
-
-
-def _has_star(node: Node) -> bool:
-    if function_name(node) == "count" and all(one.get("relation_name") for one in arguments(node)):
-        return any(one.get("columns") for one in arguments(node))
-    return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(_has_star, operands(node)))
+            if not has_star(item) and may_be_inexact(context, item):
+                part["select_list"][at] = as_float(context, item | {"alias": ""}) | {"alias": name_of(item)}

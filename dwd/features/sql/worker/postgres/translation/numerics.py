@@ -7,7 +7,7 @@ fails.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -116,7 +116,11 @@ def size_from(context: Context, origin: Node, variable: Node) -> Node:
 
 def _error(context: Context, origin: Node, variable: Node) -> Node:
     """Returns a bound of the error that cancellation has left in a value that comes from `origin`."""
-    return fill("$1 * 2e-15::DOUBLE", size_of(variable)) if may_be_marked(context, origin) else fill("1e-100::DOUBLE")
+    return _error_of_marked(variable) if may_be_marked(context, origin) else fill("1e-100::DOUBLE")
+
+
+def _error_of_marked(variable: Node) -> Node:
+    return fill("$1 * 2e-15::DOUBLE + 1e-100::DOUBLE", size_of(variable))
 
 
 def as_numeric(node: Node) -> Node:
@@ -128,31 +132,37 @@ def compared(context: Context, node: Node, given: list[Node]) -> Node:
     first, *others = given
     if any(context.kind(one) in {"float", "real"} for one in given):
         return _with_operands(node, {id(one): as_float(context, one) for one in given})
-    if _is_join(context, node, given):
-        return _with_operands(node, {id(one): as_key(context, one) for one in given})
     tests = (
         _is_tie(context, first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)
     )
-    checked = fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", connected("OR", *tests), node)
-    return checked | {"bound_type": "BOOLEAN"}
+    return failing_if(connected("OR", *tests), node)
 
 
-def _is_join(context: Context, node: Node, given: list[Node]) -> bool:
-    """Returns whether a hash join finds all equal values. A mark depends on how its value was computed."""
-    if node["type"] != "COMPARE_EQUAL" or not context.is_filter() or any(one["class"] != "COLUMN_REF" for one in given):
-        return False
-    first, second = map(context.scopes.definition, given)
-    return first is second or not any(may_be_marked(context, one) for one in given)
+def failing_if(is_undecided: Node, test: Node) -> Node:
+    return fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", is_undecided, test) | {"bound_type": "BOOLEAN"}
+
+
+def are_too_close(*pair: Node) -> Node:
+    """Takes two values of any origin. Returns whether they differ here and may be equal in PostgreSQL."""
+    return let(
+        lambda *values: _are_close(values, list(map(_error_of_marked, values)), or_equal=False),
+        *(cast(one, "DOUBLE") for one in pair),
+    )
 
 
 def _is_tie(context: Context, *pair: Node) -> Node:
     def test(*values: Node) -> Node:
-        is_close = fill(_IS_CLOSE, *values, *(_error(context, *each) for each in zip(pair, values, strict=True)))
-        if not _are_two_formulas(*pair):
-            is_close = connected("AND", is_close, fill("$1 <> $2", *values))
-        return fill("CASE WHEN $1 THEN NOT ($2 AND $3) END", is_close, *(fill(IS_SHORT, one) for one in values))
+        errors = [_error(context, *each) for each in zip(pair, values, strict=True)]
+        return _are_close(values, errors, or_equal=_are_two_formulas(*pair))
 
     return let(test, *(cast(one, "DOUBLE") for one in pair))
+
+
+def _are_close(values: Sequence[Node], errors: Sequence[Node], *, or_equal: bool) -> Node:
+    is_close = fill(_IS_CLOSE, *values, *errors)
+    if not or_equal:
+        is_close = connected("AND", is_close, fill("$1 <> $2", *values))
+    return fill("CASE WHEN $1 THEN NOT ($2 AND $3) END", is_close, *(fill(IS_SHORT, one) for one in values))
 
 
 def _with_operands(node: Node, changed: dict[int, Node]) -> Node:
@@ -167,13 +177,16 @@ def _are_two_formulas(*pair: Node) -> bool:
 
 def as_float(context: Context, value: Node) -> Node:
     """Returns the value without its lost digits and its step away from a short decimal, for a float or the client."""
-    if not may_be_inexact(context, value):
-        return value
+    return known_digits(context, value, value) if may_be_inexact(context, value) else value
+
+
+def known_digits(context: Context, origin: Node, value: Node) -> Node:
+    """Does the same for a value that comes from `origin`."""
 
     def known(variable: Node, size: Node) -> Node:
         return fill(_KNOWN_DIGITS, fill(f"{_IS_FAR} ELSE {_NEAREST} END", variable, size), size)
 
-    return as_numeric(let(lambda one: let(known, one, size_from(context, value, one)), value))
+    return as_numeric(let(lambda one: let(known, one, size_from(context, origin, one)), value))
 
 
 def as_key(context: Context, value: Node) -> Node:

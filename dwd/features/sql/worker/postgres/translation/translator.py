@@ -21,6 +21,7 @@ from dwd.features.sql.worker.postgres.translation import (
     arrays,
     documents,
     json_building,
+    keys,
     patterns,
     statistics,
     strings,
@@ -72,7 +73,10 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
             if "query_location" in node:
                 error.fields["position"] = position(node["query_location"])
             raise
+    checks = keys.checks_of(context)
     format_result(context)
+    for query, check in checks:
+        keys.attach(query, check)
     context.tree = without_overflow(context.tree)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
@@ -88,8 +92,8 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
 def _translate(context: Context, node: Node) -> None:
     """Changes the node in place, because scopes refer to it."""
     new = None
-    if keys := sort_keys(node):
-        require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, keys))
+    if sorted_by := sort_keys(node):
+        require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, sorted_by))
     if "class" in node and any(map(context.is_jsonb, branches(node))):
         node["postgres_kind"] = "jsonb"
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):

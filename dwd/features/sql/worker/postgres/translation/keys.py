@@ -1,0 +1,167 @@
+"""Fails a query that groups or matches rows by two `numeric` keys which are too close to be told apart as DOUBLEs.
+
+A *check* is a query that reads the rows a second time, sorts them by the key and compares neighbors. It returns no row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, zip_longest
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.worker.postgres.translation.numerics import are_too_close, failing_if, may_be_inexact
+from dwd.features.sql.worker.syntax.expressions import column, connected, fill, mapped, operands, select
+from dwd.features.sql.worker.syntax.scopes import (
+    alias_of,
+    first_select,
+    group_keys,
+    has_star,
+    sort_keys,
+    tables_of,
+    with_items,
+)
+
+_STAR = {"class": "STAR", "type": "STAR"}
+
+
+def checks_of(context: Context) -> list[tuple[Node, Node]]:
+    """Returns each query that needs a check, with a check. That holds copies, so later changes do not reach it."""
+    makers = {"SELECT_NODE": _of_select, "SET_OPERATION_NODE": _of_set_operation, "RECURSIVE_CTE_NODE": _of_recursion}
+    queries = (node for node, _ in context.scopes.order if context.may_have_numerics and node.get("type") in makers)
+    return [(one, mapped(check, lambda _: None)) for one in queries for check in makers[one["type"]](context, one)]
+
+
+def attach(query: Node, check: Node) -> None:
+    if query["type"] == "SET_OPERATION_NODE":
+        query["children"][0] = _all_rows(query["children"][0], check)
+    else:
+        passes = fill("NOT $1", _exists(check))
+        query["where_clause"] = connected("AND", *filter(None, (query.get("where_clause"), passes)))
+
+
+def checked_subquery(context: Context, node: Node) -> Node | None:
+    """Returns IN, ANY or ALL with a check, which compares the value with each row."""
+    query, value = node["subquery"]["node"], node["child"]
+    values = arguments(value) if function_name(value) == "row" else [value]
+    tests = [
+        are_too_close(one, _key(at))
+        for at, (one, items) in enumerate(zip(values, _columns(query), strict=False))
+        if _is_inexact(context, one, *items)
+    ]
+    if not tests:
+        return None
+    check = select(_STAR, from_table=_table(query, len(values)), where_clause=connected("OR", *tests))
+    return failing_if(_exists(mapped(check, lambda _: None)), node)
+
+
+def _of_select(context: Context, query: Node) -> Iterator[Node]:
+    rows = query | {"cte_map": {}, "modifiers": []}
+    groups = {field: value for field, value in rows.items() if field not in {"having", "qualify"}}
+    yield from _of_keys(context, groups, group_keys(query))
+    for one in query.get("modifiers", ()):
+        if one["type"] == "DISTINCT_MODIFIER":
+            keys = with_items(query, one.get("distinct_on_targets", [])) or query["select_list"]
+            yield from _of_keys(context, rows, keys)
+    for one in _calls([*query["select_list"], *sort_keys(query), *filter(None, [query.get("having")])]):
+        if one["class"] == "WINDOW":
+            yield from _of_keys(context, rows, one.get("partitions", []))
+        elif one.get("distinct"):
+            keys = [*query.get("group_expressions", ()), *arguments(one)]
+            by_value = groups | {"group_expressions": keys, "group_sets": [list(range(len(keys)))]}
+            yield from _of_keys(context, by_value, [*group_keys(query), *arguments(one)])
+    yield from _of_joins(context, query, query["from_table"])
+
+
+def _calls(expressions: Sequence[Node]) -> Iterator[Node]:
+    for one in expressions:
+        yield one
+        yield from _calls(list(operands(one)))
+
+
+def _of_keys(context: Context, query: Node, keys: Sequence[Node]) -> Iterator[Node]:
+    keys = [one for one in keys if one["class"] != "CONSTANT" and not has_star(one)]
+    if any(may_be_inexact(context, one) for one in keys):
+        named = (one | {"alias": _name(at)} for at, one in enumerate(keys))
+        rows = query | {"select_list": [*query["select_list"], *named]}
+        yield _check(context, _table(rows, 0), [[one] for one in keys])
+
+
+def _of_joins(context: Context, query: Node, join: Node) -> Iterator[Node]:
+    if join["type"] != "JOIN":
+        return
+    sides, keys = (join["left"], join["right"]), join.get("using_columns", ())
+    for side in sides:
+        yield from _of_joins(context, query, side)
+    if join.get("ref_type") == "NATURAL":
+        left, right = (set(map(fold, context.columns(context.scopes.of(query), side))) for side in sides)
+        keys = sorted(left & right)
+    for key in keys:
+        uses = [column(*filter(None, (alias_of(one), key))) | {"scope": query["scope"]} for one in tables_of(join)]
+        if inexact := [context.scopes.definition(one) for one in uses if may_be_inexact(context, one)]:
+            if not all(any("scope" in part for part in nodes(one)) for one in inexact):
+                # DuckDB would find the join empty while planning, and drop the check.
+                raise unsupported("USING with a formula of constant quotients", "round it, or join with ON")
+            rows = _all_rows(*(select(column(key), from_table=side) for side in sides))
+            yield _check(context, _table(rows, 1), [uses])
+
+
+def _of_set_operation(context: Context, query: Node) -> Iterator[Node]:
+    if "NAME" in query["setop_type"] or (query["setop_type"] == "UNION" and query.get("setop_all", True)):
+        return
+    columns = _columns(query)
+    if any(_is_inexact(context, *items) for items in columns):
+        yield _check(context, _table(_all_rows(*query["children"]), len(columns)), columns)
+
+
+def _of_recursion(context: Context, query: Node) -> list[Node]:
+    if not query.get("union_all") and _is_inexact(context, *first_select(query["right"])["select_list"]):
+        raise unsupported("a recursive UNION of computed quotients", "round them, or use UNION ALL")
+    return []
+
+
+def _columns(query: Node) -> list[list[Node]]:
+    """Returns the expressions that give each column. A star hides the places of those that follow it."""
+    if query["type"] == "SET_OPERATION_NODE":
+        return [list(chain(*each)) for each in zip_longest(*map(_columns, query["children"]), fillvalue=[])]
+    items = first_select(query)["select_list"]
+    return [[one] for one in items[: next((at for at, one in enumerate(items) if has_star(one)), None)]]
+
+
+def _is_inexact(context: Context, *items: Node) -> bool:
+    return any(not has_star(one) and may_be_inexact(context, one) for one in items)
+
+
+def _check(context: Context, table: Node, columns: Sequence[Sequence[Node]]) -> Node:
+    """Takes a table of keys, and the expressions that give each. Rows whose exact keys differ are not compared."""
+    inexact = [at for at, items in enumerate(columns) if _is_inexact(context, *items)]
+    kinds = ({context.kind(one) for one in items} for items in columns)
+    exact = [_key(at) for at, found in enumerate(kinds) if found.isdisjoint({"numeric", "float"})]
+    tests = (
+        are_too_close(_key(at), fill("lag($1) OVER (ORDER BY $1)", _key(at)) | {"partitions": exact}) for at in inexact
+    )
+    return select(_STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
+
+
+def _name(at: int) -> str:
+    return f"#key{at}"
+
+
+def _key(at: int) -> Node:
+    return column(_name(at))
+
+
+def _table(query: Node, keys: int) -> Node:
+    """Names the first columns of the query as keys."""
+    names = list(map(_name, range(keys)))
+    return {"type": "SUBQUERY", "alias": "#rows", "column_name_alias": names, "subquery": {"node": query}}
+
+
+def _all_rows(*queries: Node) -> Node:
+    return {"type": "SET_OPERATION_NODE", "cte_map": {}, "setop_type": "UNION", "children": list(queries)}
+
+
+def _exists(query: Node) -> Node:
+    return fill("EXISTS (SELECT 1)") | {"subquery": {"node": query}}
