@@ -6,6 +6,7 @@ import re
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Annotated
+from urllib.parse import urlsplit
 
 import typer
 
@@ -16,6 +17,11 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import first_few, format_duration
 
 EXAMPLE = "Example: dwctl console; dwctl console --node n1 --via http://localhost:8490"
+_TUNNEL = (
+    "\nThe console refuses plain HTTP at this address. Open an SSH tunnel to it, and create a link with "
+    "--via http://localhost:PORT, or set up TLS."
+)
+_LOOPBACK = re.compile(r"localhost|127\.[\d.]+|::1")
 _ORIGIN = re.compile(r"https?://[^/?#\s]+")
 
 
@@ -39,9 +45,14 @@ def console(
         {"url": url, "seconds": link.seconds, "role": link.role},
         (
             f"{url}\nOpen this link within {format_duration(link.seconds)}. It works once and signs you in with "
-            f"the role {link.role}."
+            f"the role {link.role}.{_TUNNEL if _needs_tunnel(url) else ''}"
         ),
     )
+
+
+def _needs_tunnel(url: str) -> bool:
+    parts = urlsplit(url)
+    return parts.scheme == "http" and not _LOOPBACK.fullmatch(parts.hostname or "")
 
 
 def _client_of(node: str, client: Client) -> AbstractContextManager[Client]:

@@ -69,11 +69,13 @@ def _directories(settings: Settings) -> Iterator[Fault]:
     yield from _creatable("node.identity_dir", settings.node.identity_dir)
     for index, device in enumerate(settings.device):
         place = f"device[{index}].path"
-        if not portable.is_dir(device.path):
+        if device.path == settings.default_device_path:
+            yield from _creatable(place, device.path)
+        elif not portable.is_dir(device.path):
             yield Fault(
                 path=place,
                 message=f"{device.path} does not exist",
-                hint="mount the disk, or create the directory; dwd does not create it, because a disk may be missing",
+                hint="mount the disk, and create the directory on it",
             )
         elif not os.access(device.path, os.R_OK | os.W_OK | os.X_OK):
             yield Fault(path=place, message=f"{device.path} is not writable by this user")

@@ -108,7 +108,11 @@ class Settings(Section):
     @property
     def devices(self) -> tuple[Device, ...]:
         """The devices to use: those of the file, or the one inside data_dir."""
-        return self.device or (Device(path=self.node.data_dir / "devices" / "d0"),)
+        return self.device or (Device(path=self.default_device_path),)
+
+    @property
+    def default_device_path(self) -> Path:
+        return self.node.data_dir / "devices" / "d0"
 
     @property
     def advertise(self) -> Address:

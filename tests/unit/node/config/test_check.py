@@ -94,6 +94,10 @@ def test_device_is_a_fault_when_its_directory_is_missing(configured, tmp_path) -
     assert line.startswith(f"device[0].path: {tmp_path / 'unmounted'} does not exist")
 
 
+def test_default_device_may_be_listed_before_it_exists(configured, tmp_path) -> None:
+    assert not _lines(configured(f"[[device]]\npath = '{tmp_path / 'data/devices/d0'}'\n"))
+
+
 def test_directory_is_a_fault_when_a_file_stands_in_the_way(configured, tmp_path) -> None:
     (tmp_path / "data").write_text("a file")
     (line,) = _lines(configured())
