@@ -18,6 +18,7 @@ class Fallback(StrEnum):
     REFLINKS = "reflink"
     DROP_CACHE = "posix_fadvise"
     GATHERED_WRITES = "pwritev"
+    TLS = "aiofastnet"
     ERASURE_CODING = "ISA-L"
     CRC32C = "native CRC32C"
     CRC64 = "native CRC64"

@@ -24,6 +24,7 @@ from typing import Protocol
 import pyeclib.ec_iface
 
 from dwd.base.errors import InvariantViolation
+from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
 
 _TABLE_BYTES = 32
@@ -66,7 +67,7 @@ class IsalMath:
         if any(len(s) != length for s in sources):
             raise InvariantViolation("fragments of different lengths")
         views = [_pointer(source) for source in sources]
-        made = [bytearray(length) for _ in range(count)]
+        made = [uninitialized(length) for _ in range(count)]
         inputs = (ctypes.c_void_p * len(sources))(*(address for address, _ in views))
         outputs = (ctypes.c_void_p * count)(*(ctypes.addressof(ctypes.c_char.from_buffer(m)) for m in made if length))
         if length:

@@ -18,6 +18,7 @@ from dwd.features.sql.worker import landlock
 from dwd.net.http.http import counts_acknowledged_bytes
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
+from dwd.runtime import tls_transport
 from dwd.runtime.allocator import can_trim
 from dwd.runtime.config.installation import Installation
 from dwd.runtime.config.values import Address
@@ -56,6 +57,7 @@ def process_fallbacks() -> tuple[Fallback, ...]:
     with socket.socket() as connection:
         works = {
             Fallback.GATHERED_WRITES: hasattr(os, "pwritev"),
+            Fallback.TLS: tls_transport.is_fast(),
             Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
             Fallback.CRC32C: google_crc32c.implementation != "python",
             Fallback.CRC64: native_update() is not None,

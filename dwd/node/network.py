@@ -121,6 +121,8 @@ class Network:
             whereabouts=whereabouts,
             telling=GrpcGossip(channels, whereabouts, node_context.clock),
         )
+        if network.bulk is not None:
+            network.certificate.also_show(network.bulk)
         network.telling.register(network.server)
         RoutingService(ways, partial(routes.suspect, suddenly=True, tells=False)).register(server)
         return network
@@ -182,8 +184,10 @@ def _bulk_listener(node_context: NodeContext) -> BulkListener | None:
     rpc = node_context.settings.rpc
     if rpc.bulk is BulkMode.OFF:
         return None
-    _log.warning("fragments are sent between nodes without TLS", setting="rpc.bulk")
-    return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port)
+    if rpc.bulk is BulkMode.CLEAR:
+        _log.warning("fragments are sent between nodes without TLS", setting="rpc.bulk")
+    credential = node_context.identity.credential if rpc.bulk is BulkMode.TLS else None
+    return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port, credential)
 
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:

@@ -50,6 +50,10 @@ class File(Protocol):
         """
         ...
 
+    def bypass_cache(self) -> None:
+        """Large writes need not stay in the page cache from now on; a hint. Only one thread may then use this file."""
+        ...
+
     def close(self) -> None: ...
 
 

@@ -13,13 +13,16 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from dwd.base.errors import StorageFailed
+from dwd.base.units import KIB
 from dwd.runtime import libc, portable
+from dwd.runtime.buffers import uninitialized
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.files import Buffer, File, Files
 from dwd.runtime.system_errors import translated, translated_sync
 
 BUFFERS_PER_CALL_MAX = 1024
 """IOV_MAX on Linux."""
+DIRECT_BYTES_MIN = 512 * KIB
 
 
 @contextlib.contextmanager
@@ -36,13 +39,16 @@ class OsFile:
     def __init__(self, descriptor: int, path: Path) -> None:
         self._descriptor = descriptor
         self._path = path
-        self._reads_nowait = True
+        self._reads_nowait, self._writes_direct = True, False
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
         total = sum(map(len, buffers))
         written = 0
         try:
-            if len(buffers) <= BUFFERS_PER_CALL_MAX:
+            if self._writes_direct and total >= DIRECT_BYTES_MIN:
+                written = portable.write_direct(self._descriptor, buffers, offset)
+                self._writes_direct = written > 0
+            elif len(buffers) <= BUFFERS_PER_CALL_MAX:
                 written = portable.write_gathered(self._descriptor, buffers, offset)
             if written != total:
                 _write_rest(self._descriptor, offset, buffers, written)
@@ -65,7 +71,7 @@ class OsFile:
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         if not self._reads_nowait:
             return None
-        content = bytearray(length)
+        content = uninitialized(length)
         try:
             return content if portable.read_nowait(self._descriptor, content, offset) == length else None
         except OSError as error:  # the caller's ordinary read reports a real failure
@@ -97,6 +103,9 @@ class OsFile:
 
     def drop_cache(self, offset: int, length: int) -> None:
         portable.drop_cache(self._descriptor, offset, length)
+
+    def bypass_cache(self) -> None:
+        self._writes_direct = True
 
     def close(self) -> None:
         """Closing twice is harmless: the number may long belong to another file."""

@@ -19,10 +19,12 @@ from pathlib import Path
 
 from dwd.base.units import MIB
 from dwd.runtime import libc
+from dwd.runtime.buffers import page_aligned
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
 """A fallback copies or writes this much at a time."""
+DIRECT_PIECE_BYTES = 4 * MIB
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - the file has no name there
 
 _RWF_NOWAIT, _MFD_CLOEXEC, _RENAME_NOREPLACE, _AT_FDCWD, _FICLONE = 8, 1, 1, -100, 0x40049409
@@ -43,6 +45,7 @@ _preadv, _pwritev, _sendfile, _memfd_create = map(_offered, ("preadv", "pwritev"
 _fallocate, _fadvise = map(_offered, ("posix_fallocate", "posix_fadvise"))
 _affinity = getattr(os, "sched_getaffinity", None)
 _DONT_NEED = getattr(os, "POSIX_FADV_DONTNEED", 0)
+_DIRECT = getattr(os, "O_DIRECT", 0)
 _PYTHON_HAS_NOWAIT = hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")
 
 
@@ -64,6 +67,24 @@ def write_gathered(descriptor: int, buffers: Sequence[Buffer], offset: int) -> i
     except OSError as error:
         _raise_unless_unsupported(error)
     return os.pwrite(descriptor, b"".join(buffers), offset)
+
+
+def write_direct(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
+    """Writes past the page cache, and returns how much was written, which may be less. It is 0 where the file system
+    lacks O_DIRECT, or the offset or the size is no multiple of its sectors. Source: open(2).
+    """
+    written, flags = 0, fcntl.fcntl(descriptor, fcntl.F_GETFL)
+    try:
+        _ = fcntl.fcntl(descriptor, fcntl.F_SETFL, flags | _DIRECT)
+        for piece in page_aligned(buffers, DIRECT_PIECE_BYTES):
+            written += (count := os.pwrite(descriptor, piece, offset + written))
+            if count < len(piece):
+                break
+    except OSError as error:
+        _raise_unless_unsupported(error)
+    finally:
+        _ = fcntl.fcntl(descriptor, fcntl.F_SETFL, flags)
+    return written
 
 
 def reserve(descriptor: int, offset: int, length: int) -> None:

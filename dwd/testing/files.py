@@ -204,6 +204,9 @@ class _MemoryFile:
     def drop_cache(self, offset: int, length: int) -> None:
         """What is seen here is what the device has."""
 
+    def bypass_cache(self) -> None:
+        """There is none."""
+
     def close(self) -> None:
         self._closed = True
 

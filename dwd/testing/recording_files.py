@@ -101,5 +101,8 @@ class _RecordingFile:
     def drop_cache(self, offset: int, length: int) -> None:
         self._inner.drop_cache(offset, length)
 
+    def bypass_cache(self) -> None:
+        self._inner.bypass_cache()
+
     def close(self) -> None:
         self._inner.close()

@@ -66,8 +66,8 @@ def credential_of(authority: Authority, node: NodeId) -> Credential:
 class GrpcWire:
     """Two nodes of one process under mutual TLS."""
 
-    def __init__(self, server: RpcServer, channels: Channels, mode: BulkMode) -> None:
-        self.server, self.channels = server, channels
+    def __init__(self, server: RpcServer, channels: Channels, mode: BulkMode, bulk: listener.BulkListener) -> None:
+        self.server, self.channels, self.bulk = server, channels, bulk
         self.dialer = dialer.BulkDialer(channels, mode)
 
     def open(self) -> Opened[Any]:
@@ -76,19 +76,24 @@ class GrpcWire:
 
 @asynccontextmanager
 async def grpc_wire(
-    serve: Serve, mode: BulkMode = BulkMode.OFF, *, connect_seconds: float = SECONDS
+    serve: Serve,
+    mode: BulkMode = BulkMode.OFF,
+    *,
+    connect_seconds: float = SECONDS,
+    authority: Authority | None = None,
 ) -> AsyncIterator[GrpcWire]:
     clock, everyone = SystemClock(), Everyone()
-    authority = create_authority(CLUSTER, clock=clock)
+    authority = authority or create_authority(CLUSTER, clock=clock)
     server = RpcServer("127.0.0.1:0", credential_of(authority, THERE), everyone, clock=clock)
 
     async def exchange(_: object, context: Any) -> None:
         await serve(GrpcServed(context))
 
-    bulk = listener.BulkListener("127.0.0.1")
+    bulk = listener.BulkListener("127.0.0.1", 0, credential_of(authority, THERE) if mode is BulkMode.TLS else None)
     methods = {"Exchange": grpc.stream_stream_rpc_method_handler(exchange)}
     if mode is not BulkMode.OFF:
-        methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, serve))
+        offer = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, serve))
+        methods[mode.method("Lane")] = offer
     server.add_generic("test.Exchange", methods)
     everyone.known[THERE] = f"127.0.0.1:{await server.start()}"
     channels = Channels(credential_of(authority, HERE), everyone)
@@ -96,7 +101,7 @@ async def grpc_wire(
         with pytest.MonkeyPatch.context() as patch:  # a busy machine is no firewall
             patch.setattr(dialer, "CONNECT_SECONDS", connect_seconds)
             patch.setattr(listener, "TICKET_SECONDS", SECONDS)
-            yield GrpcWire(server, channels, mode)
+            yield GrpcWire(server, channels, mode, bulk)
     finally:
         await channels.close()
         await server.stop(0)
@@ -131,6 +136,7 @@ async def faulty_wire(serve: Serve) -> AsyncIterator[FaultyWire]:
 WIRES: dict[str, Callable[[Serve], AbstractAsyncContextManager[Wire]]] = {
     "grpc": grpc_wire,
     "lane": functools.partial(grpc_wire, mode=BulkMode.CLEAR),
+    "tls lane": functools.partial(grpc_wire, mode=BulkMode.TLS),
     "memory": memory_wire,
     "faulty": faulty_wire,
 }

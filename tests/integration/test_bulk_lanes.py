@@ -1,4 +1,4 @@
-"""Real daemons that move fragments in the clear."""
+"""Real daemons that move fragments over bulk sockets."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from tests.integration.harness import Cluster
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
 
-def test_objects_take_lanes_and_outlive_a_node_when_bulk_is_clear(tmp_path: Path) -> None:
+@pytest.mark.parametrize("mode", ["clear", "tls"])
+def test_objects_take_lanes_and_outlive_a_node(tmp_path: Path, mode: str) -> None:
     cluster, content = Cluster(tmp_path, 3), os.urandom(9 << 20)
-    cluster.env["DWD_RPC_BULK"] = "clear"
+    cluster.env["DWD_RPC_BULK"] = mode
     try:
         client = Anywhere(cluster.up())
         client.call(lambda s3: s3.create_bucket(Bucket="lanes"))
@@ -26,7 +27,7 @@ def test_objects_take_lanes_and_outlive_a_node_when_bulk_is_clear(tmp_path: Path
         for node in cluster.document["nodes"]:
             with urlopen(f"http://{node['admin']}/metrics", timeout=60) as answer:
                 pages.append(answer.read().decode())
-        assert re.search(r'(?m)^dwd_rpc_bulk_streams_total.*way="clear"', "".join(pages))
+        assert re.search(rf'(?m)^dwd_rpc_bulk_streams_total.*way="{mode}"', "".join(pages))
         cluster.act("kill", "n3")
         assert client.get("lanes", "key") == content
     finally:

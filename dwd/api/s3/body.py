@@ -31,6 +31,7 @@ from dwd.base.units import KIB
 from dwd.net.middleware.request import SAMPLE_BYTES
 from dwd.objects.values import Checksum
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
 
 SMALL_BODY_BYTES = 64 * KIB
@@ -190,7 +191,7 @@ class UploadBody:
     async def _fill(self, room: int) -> tuple[memoryview, list[Event]]:
         """The next block; short when the body is."""
         events: list[Event] = []
-        block = memoryview(bytearray(room))
+        block = memoryview(uninitialized(room))
         at = 0
         while at < room:
             if not self._waiting:

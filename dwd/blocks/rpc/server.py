@@ -59,7 +59,8 @@ class FragmentServer:
         methods: dict[str, grpc.RpcMethodHandler[Any, Any]]
         methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
         if bulk is not None:
-            methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, self.serve))
+            offer = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, self.serve))
+            methods[bulk.mode.method("Lane")] = offer
         server.add_generic(wire.SERVICE, methods)
 
     async def _exchange(self, _: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:

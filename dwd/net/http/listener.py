@@ -16,12 +16,14 @@ import errno
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.sockets import listening_sockets
+from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 from dwd.runtime.system_errors import Meaning, meaning
@@ -177,13 +179,13 @@ class Listener:
         try:
             if tls is not None and self._plain_too and await _first_byte(accepted) != TLS_HANDSHAKE:
                 tls = None
-            _ = await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: self._make(place),
-                accepted,
-                ssl=tls,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS if tls is not None else None,
-                ssl_shutdown_timeout=SHUTDOWN_SECONDS if tls is not None else None,
-            )
+            make = partial(self._make, place)
+            if tls is None:
+                _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
+            else:
+                await tls_transport.accept(
+                    make, accepted, tls, ssl_handshake_timeout=HANDSHAKE_SECONDS, ssl_shutdown_timeout=SHUTDOWN_SECONDS
+                )
         except (OSError, asyncio.CancelledError):  # the handshake failed, or its time was over: nobody is there
             place.leave()
             accepted.close()

@@ -76,7 +76,7 @@ class Channels:
         on_silence: Callable[[NodeId, bool], None] = lambda *_: None,
     ) -> None:
         self._on_silence = on_silence
-        self._credentials = channel_credentials(credential)
+        self.credential, self._credentials = credential, channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, ChannelKind], _Kept] = {}
         self._tasks = Tasks("rpc.channels", _task_failed)
@@ -140,7 +140,7 @@ class Channels:
         Calls and streams on the old channels go on, for at most `leave_seconds`: whoever keeps a stream for long asks
         `moved` before it uses it again.
         """
-        self._credentials = channel_credentials(credential)
+        self.credential, self._credentials = credential, channel_credentials(credential)
         for kept in self._kept.values():
             self._close_later(kept, leave_seconds)
         self._kept.clear()

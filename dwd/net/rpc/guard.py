@@ -200,7 +200,7 @@ class Guard(grpc.aio.ServerInterceptor):
         peer: Peer | None = None
         try:
             if self._bearers is None:
-                peer = self._identify(_certificate(context))
+                peer = self._identify(certificate_of(context))
             else:
                 peer = self._bearers.identify(_authorization(context.invocation_metadata()))
                 self._bearers.keep_rate(peer)
@@ -285,7 +285,7 @@ class PeerCache:
         return peer
 
 
-def _certificate(context: Context) -> bytes:
+def certificate_of(context: Context) -> bytes:
     found = context.auth_context().get("x509_pem_cert")
     if not found:
         raise Unauthenticated("security.no_certificate", "the caller presented no certificate")

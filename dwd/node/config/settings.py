@@ -61,10 +61,11 @@ class Rpc(Section):
     """Transport for fragments between nodes. All other traffic always uses gRPC with mutual TLS."""
 
     bulk: BulkMode = Field(
-        default=BulkMode.OFF,
+        default=BulkMode.TLS,
         description=(
-            "off: use gRPC with mutual TLS. clear: use separate sockets without TLS if both nodes set this. That "
-            "is cheaper, but anyone with access to the network can read, change and delete stored data."
+            "tls: use separate sockets with mutual TLS. off: use gRPC, which takes more CPU time. clear: use separate "
+            "sockets without TLS; anyone with access to the network can then read, change and delete stored data. "
+            "Nodes with different values use gRPC."
         ),
     )
     bulk_port: int = Field(

@@ -41,8 +41,11 @@ FIRST_TAIL = Tail(segment=1, offset=0, sequence=1)
 class Appender:
     """Used by one thread at a time."""
 
-    def __init__(self, *, files: Files, policy: SegmentPolicy, journal: bytes, tail: Tail) -> None:
-        """`journal` is the id in every header; `tail` what recovery found, or FIRST_TAIL. Raises StorageFailed."""
+    def __init__(self, *, files: Files, policy: SegmentPolicy, journal: bytes, tail: Tail, cache: bool = True) -> None:
+        """`journal` is the id in every header; `tail` what recovery found, or FIRST_TAIL. Without `cache`, large
+        batches bypass the page cache. Raises StorageFailed.
+        """
+        self._cache = cache
         self.policy = policy
         self.failed: DwError | None = None
         """Set once and for ever when a sync failed."""
@@ -57,7 +60,7 @@ class Appender:
         self._opening_due = tail.offset == HEADER_BYTES
         self._file: File | None = None
         if tail.offset:
-            self._file = files.open(policy.path(tail.segment))
+            self._file = self._open(policy.path(tail.segment))
             self._allocated = self._file.size()
 
     @property
@@ -189,7 +192,7 @@ class Appender:
         )
         page = encode_header(header)
         path = self.policy.path(number)
-        file = self._files.open(path, create=True)
+        file = self._open(path, create=True)
         try:
             file.truncate(0)
             allocated = min(self.policy.allocate_bytes, self.policy.segment_bytes)
@@ -199,6 +202,12 @@ class Appender:
             self._give_up(file, path)
             raise
         return file, allocated
+
+    def _open(self, path: Path, *, create: bool = False) -> File:
+        file = self._files.open(path, create=create)
+        if not self._cache:
+            file.bypass_cache()
+        return file
 
     def _give_up(self, file: File, path: Path) -> None:
         """Take back a segment that was being made; one that stays is made anew by the next attempt."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import importlib.util
 import mmap
 import os
@@ -20,7 +21,7 @@ from dwd.runtime.os_files import OsFiles
 
 OPTIONAL = (
     *("preadv", "pwritev", "RWF_NOWAIT", "sendfile", "memfd_create", "sched_getaffinity"),
-    *("posix_fallocate", "posix_fadvise", "POSIX_FADV_DONTNEED"),
+    *("posix_fallocate", "posix_fadvise", "POSIX_FADV_DONTNEED", "O_DIRECT"),
 )
 CONTENT = bytes(range(256)) * 4096 + b"more than one piece"
 ROOT = Path(__file__).parents[3]
@@ -68,6 +69,35 @@ def test_file_is_written_reserved_and_read_when_calls_are_missing(tmp_path: Path
     assert file.read_cached(1, 4) in (None, b"bcde")
     file.drop_cache(0, 0)
     assert file.read_at(0, 2 * MIB) == b"abcdef".ljust(MIB + 100, b"\0")
+    file.close()
+
+
+@pytest.mark.usefixtures("system")
+@pytest.mark.parametrize("offset", [4096, 512, 7])
+def test_large_write_is_whole_whether_or_not_it_can_bypass_the_cache(tmp_path: Path, offset: int) -> None:
+    content, file = os.urandom(5 * MIB + 512), OsFiles().open(tmp_path / "file", create=True)
+    file.bypass_cache()
+    file.write_at(0, [b"x" * offset])
+    assert file.write_at(offset, [content[:99], b"", memoryview(content)[99:]]) == len(content)
+    file.write_at(offset + len(content), [b"end"])
+    file.sync()
+    assert file.read_at(0, 6 * MIB) == b"x" * offset + content + b"end"
+    file.close()
+
+
+@pytest.mark.parametrize(("taken", "attempts"), [(0, 1), (4096, 2)])
+def test_direct_write_is_continued_and_not_tried_again_where_unsupported(tmp_path, monkeypatch, taken, attempts):
+    calls, file = [], OsFiles().open(tmp_path / "file", create=True)
+
+    def write_some(descriptor: int, piece: memoryview, offset: int) -> int:
+        calls.append(bool(fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_DIRECT))
+        return os.pwritev(descriptor, [piece[:taken]], offset) if taken else failing(errno.EINVAL)()
+
+    monkeypatch.setattr(os, "pwrite", write_some)
+    file.bypass_cache()
+    for offset in (0, MIB):
+        file.write_at(offset, [CONTENT[:MIB]])
+    assert (calls, file.read_at(0, 3 * MIB)) == ([True] * attempts, CONTENT[:MIB] * 2)
     file.close()
 
 

@@ -352,7 +352,7 @@ class Volumes:
                 self._unsynced_deletes[key] = left
 
     def _appender(self, tail: Tail) -> Appender:
-        return Appender(files=self.files, policy=self.policy, journal=self.journal, tail=tail)
+        return Appender(files=self.files, policy=self.policy, journal=self.journal, tail=tail, cache=False)
 
     def _open_writer(self) -> GroupCommitWriter:
         if not self._writable:

@@ -1,6 +1,6 @@
 """Bulk sockets: a gRPC call hands out a dedicated socket for the bytes of one stream (ADR 0063).
 
-A bulk socket has no TLS. It is for trusted networks, and off unless both nodes set `[rpc] bulk = "clear"`.
+A bulk socket has mutual TLS, unless both nodes set `[rpc] bulk = "clear"`.
 
 The call stays open as long as the socket. So whatever ends a call also closes the socket: a removed member, an expired
 certificate, an unanswered ping. If no socket can be opened, the stream runs over gRPC.

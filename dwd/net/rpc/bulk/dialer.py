@@ -14,12 +14,12 @@ import structlog
 from dwd.base import backoff
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
-from dwd.net.rpc.bulk.checksums import Checksummed
+from dwd.net.pki.peers import node_server_name
+from dwd.net.rpc.bulk import handshake
 from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
-from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -38,7 +38,7 @@ Retire = Callable[[], None]
 
 _OPENED = metrics.counter(
     "dwd.rpc.bulk.streams",
-    "Streams opened for fragments, by transport: clear, grpc",
+    "Streams opened for fragments, by transport: tls, clear, grpc",
     "{stream}",
     labels=("way",),
     needed_by=Audience.DEVELOPERS,
@@ -68,7 +68,7 @@ class BulkDialer:
     ) -> Opened[Buffer]:
         ask = partial(self._ask_for_lane, node, lane)
         if (opened := await ask(ending)) is not None:
-            _OPENED.add(1, way="clear")
+            _OPENED.add(1, way=self._mode.value)
             return opened
         ending.close()
         call = self._call(node, otherwise)
@@ -89,7 +89,7 @@ class BulkDialer:
             or self._channels.address(node).startswith(TUNNEL)
         ):
             return None
-        call = self._call(node, lane)
+        call = self._call(node, self._mode.method(lane))
         self._calls.add(call)
         call.add_done_callback(self._calls.discard)
         ending.callback(call.cancel)
@@ -97,16 +97,14 @@ class BulkDialer:
 
     async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
         """Returns the bulk socket, or None if the node answers but none is opened. Raises the call's error."""
+        credential = self._channels.credential if self._mode is BulkMode.TLS else None  # that of the call
         try:
             port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
         except (VersionRefused, Busy, struct.error):  # it is of another release, has bulk sockets off, or has too many
             return None
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
-                _, lane = await asyncio.get_running_loop().create_connection(SocketCarrier, *self._place(node, port))
-                ending.callback(lane.cut)
-                await lane.write(ticket)
-                _ = await lane.read()
+                lane, _ = await handshake.connect(*self._place(node, port), ticket, credential, node_server_name(node))
         except (OSError, DwError) as error:
             _log.warning(
                 "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
@@ -116,10 +114,11 @@ class BulkDialer:
                 hint="set rpc.bulk_port on that node and open it in the firewall, or set rpc.bulk to off",
             )
             return None
+        ending.callback(lane.cut)
         call.add_done_callback(lambda _: lane.cut())
         if call.done():
             lane.cut()
-        return _BulkSocket(Checksummed(lane), GrpcStream(call))
+        return _BulkSocket(lane, GrpcStream(call))
 
     def _beside_grpc(self, node: NodeId, port: int) -> tuple[str, int]:
         address = self._channels.leads_to(node)

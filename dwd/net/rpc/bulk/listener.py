@@ -8,19 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 import structlog
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.net.rpc.bulk.checksums import Checksummed
-from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_BYTES, TICKET_SECONDS, Tickets
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc.bulk import handshake
+from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_SECONDS, BulkMode, Tickets
 from dwd.net.rpc.exchange.carrier import Carrier
-from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.net.rpc.guard import certificate_of
 from dwd.net.rpc.server import cannot_listen
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
@@ -46,8 +46,10 @@ _log = structlog.get_logger("dwd.rpc")
 class BulkListener:
     """Listens from its creation until `close`."""
 
-    def __init__(self, host: str, port: int = 0) -> None:
-        """Raises InvalidArgument (cannot listen there) and Unavailable (the port is taken)."""
+    def __init__(self, host: str, port: int = 0, credential: Credential | None = None) -> None:
+        """Without a credential it uses no TLS. Raises InvalidArgument (cannot listen) and Unavailable (port taken)."""
+        self.mode = BulkMode.CLEAR if credential is None else BulkMode.TLS
+        self.credential = credential
         self._tickets = Tickets(LANES_MAX)
         try:
             family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
@@ -61,18 +63,35 @@ class BulkListener:
 
     async def serve(self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]]) -> None:
         """Offer the caller a bulk socket and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
+        async with self.admit(context) as connection:
+            try:
+                carrier = await handshake.accept(connection, self.credential, certificate_of(context))
+            except OSError as error:
+                _REFUSED.add(1)
+                raise Unavailable("bulk.handshake", f"the TLS handshake failed: {error}") from None
+            try:
+                await serve(carrier)
+                await carrier.finish()
+                _ = await context.read()  # the caller ends the call once it has read everything
+            finally:
+                carrier.cut()
+
+    @asynccontextmanager
+    async def admit(self, context: Context) -> AsyncIterator[socket.socket]:
+        """Offers the caller a ticket, and yields the connection that presents it. Raises Busy, Unavailable."""
         with self._tickets.issue(_host_of(context)) as (ticket, shown):
             try:
                 async with asyncio.timeout(TICKET_SECONDS):
                     await context.write(OFFER.pack(self.port, ticket))
-                    lane = await shown
+                    connection = await shown
             except TimeoutError:
                 raise Unavailable("bulk.ticket_expired", "the ticket was not presented in time") from None
-            lane.message_bytes_max = MESSAGE_BYTES_MAX
-            await lane.write(b"")
-            await serve(Checksummed(lane))
-            await lane.finish()
-            _ = await context.read()  # the caller ends the call once it has read everything
+            yield connection
+
+    def renew(self, credential: Credential) -> None:
+        """Uses the certificate and its authorities for new connections. Open ones end with their calls."""
+        if self.credential is not None:
+            self.credential = credential
 
     async def close(self) -> None:
         """Stops accepting. Open bulk sockets end with their calls."""
@@ -93,14 +112,12 @@ class BulkListener:
                 connection.close()
 
     async def _admit(self, connection: socket.socket, host: str) -> None:
-        lane = SocketCarrier(TICKET_BYTES)
         try:
             with ExitStack() as unless_admitted:
+                unless_admitted.callback(connection.close)
                 async with asyncio.timeout(TICKET_SECONDS):
-                    _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: lane, connection)
-                    unless_admitted.callback(lane.cut)
-                    ticket = await lane.read()
-                self._tickets.redeem(bytes(ticket or b""), host.removeprefix("::ffff:"), lane)
+                    ticket = await handshake.read_ticket(connection)
+                self._tickets.redeem(ticket, host.removeprefix("::ffff:"), connection)
                 _ = unless_admitted.pop_all()
         except (OSError, DwError) as error:
             _REFUSED.add(1)

@@ -7,26 +7,33 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import socket
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import StrEnum
 
 from dwd.base.errors import Busy, PermissionDenied
-from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 
 LANES_MAX = 128
-"""A process opens so many and serves so many. Each has a descriptor and a buffer of 80 KiB."""
+"""A process opens so many and serves so many. Each has a descriptor and buffers of at most 600 KiB."""
 TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
 """How long a ticket is good."""
 OFFER = struct.Struct(f">H{TICKET_BYTES}s")
+SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
 
 class BulkMode(StrEnum):
     CLEAR = "clear"
     """Checksummed but not encrypted. Both nodes must ask for it."""
     OFF = "off"
+    TLS = "tls"
+    """Mutual TLS with the nodes' certificates."""
+
+    def method(self, name: str) -> str:
+        """Returns the name of the gRPC method that offers such sockets, so that nodes of two modes use gRPC."""
+        return f"{name}Tls" if self is BulkMode.TLS else name
 
 
 class Tickets:
@@ -34,7 +41,7 @@ class Tickets:
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._issued: dict[bytes, tuple[str, asyncio.Future[SocketCarrier]]] = {}
+        self._issued: dict[bytes, tuple[str, asyncio.Future[socket.socket]]] = {}
 
     @property
     def outstanding(self) -> bool:
@@ -42,7 +49,7 @@ class Tickets:
         return any(not shown.done() for _, shown in self._issued.values())
 
     @contextmanager
-    def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[SocketCarrier]]]:
+    def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[socket.socket]]]:
         """Yield a ticket and the future connection that shows it. Both end with the context. Raises Busy.
 
         `host` is the IP address from which it must be shown.
@@ -50,16 +57,16 @@ class Tickets:
         if len(self._issued) >= self._limit:
             raise Busy("bulk.too_many_lanes", f"this node has reached its limit of {self._limit} bulk connections")
         ticket = secrets.token_bytes(TICKET_BYTES)
-        shown: asyncio.Future[SocketCarrier] = asyncio.get_running_loop().create_future()
+        shown: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
         self._issued[ticket] = host, shown
         try:
             yield ticket, shown
         finally:
             del self._issued[ticket]
             if shown.done() and not shown.cancelled():
-                shown.result().cut()
+                shown.result().close()
 
-    def redeem(self, ticket: bytes, host: str, connection: SocketCarrier) -> None:
+    def redeem(self, ticket: bytes, host: str, connection: socket.socket) -> None:
         """Hand the connection to the call that waits for it. Raises PermissionDenied."""
         holder, shown = self._issued.get(ticket, (None, None))
         if shown is None or shown.done() or holder != host:

@@ -17,6 +17,7 @@ from typing import cast
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import KIB
+from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
 
 INTAKE_BYTES = 80 * KIB
@@ -31,10 +32,9 @@ _END = 0xFFFFFFFF
 
 
 class SocketCarrier(asyncio.BufferedProtocol):
-    """Implements `Opened[Buffer]` at either end. A peer that sends more than `message_bytes_max` at once is cut off."""
+    """Implements `Opened[Buffer]` at either end. A peer that sends more than `MESSAGE_BYTES_MAX` at once is cut off."""
 
-    def __init__(self, message_bytes_max: int = MESSAGE_BYTES_MAX) -> None:
-        self.message_bytes_max = message_bytes_max
+    def __init__(self) -> None:
         self.transport: asyncio.Transport
         self._intake = self._filling = memoryview(bytearray(INTAKE_BYTES))
         self._filled = 0
@@ -118,7 +118,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         while len(rest) >= _LENGTH.size:
             (length,) = _LENGTH.unpack_from(rest)
             rest = rest[_LENGTH.size :]
-            if self._peer_finished or self.message_bytes_max < length < _END:
+            if self._peer_finished or MESSAGE_BYTES_MAX < length < _END:
                 self._filled = 0
                 self._break(
                     Corrupt(
@@ -133,7 +133,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
                 self._deliver(bytes(rest[:length]))
                 rest = rest[length:]
             else:
-                self._filling = memoryview(bytearray(length))
+                self._filling = memoryview(uninitialized(length))
                 break
         self._filled = len(rest)
         self._filling[: self._filled] = rest

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import closing, suppress
+from dataclasses import replace
 from typing import Any
 
 import grpc
 import pytest
 import uvloop
 
-from dwd.base.errors import Corrupt, Unavailable
+from dwd.base.errors import Corrupt, DwError, Unavailable
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk import listener
 from dwd.net.rpc.bulk.checksums import Checksummed
 from dwd.net.rpc.bulk.dialer import BulkDialer
@@ -20,9 +23,11 @@ from dwd.net.rpc.channels import ChannelKind
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
-from tests.contract.wires import HERE, LANE, THERE, GrpcWire, bounded, grpc_wire
+from dwd.runtime import tls_transport
+from dwd.runtime.clock import SystemClock
+from tests.contract.wires import CLUSTER, HERE, LANE, THERE, GrpcWire, bounded, credential_of, grpc_wire
 
-CLEAR, OFF = BulkMode.CLEAR, BulkMode.OFF
+CLEAR, OFF, TLS = BulkMode.CLEAR, BulkMode.OFF, BulkMode.TLS
 
 
 async def name_the_way(carrier: Carrier[Any]) -> None:
@@ -56,7 +61,15 @@ async def show(port: int, ticket: bytes, source: str = "127.0.0.1") -> Checksumm
 
 @pytest.mark.parametrize(
     ("here", "there", "way"),
-    [(CLEAR, CLEAR, "Checksummed"), (CLEAR, OFF, "GrpcServed"), (OFF, CLEAR, "GrpcServed")],
+    [
+        (CLEAR, CLEAR, "Checksummed"),
+        (CLEAR, OFF, "GrpcServed"),
+        (OFF, CLEAR, "GrpcServed"),
+        (TLS, TLS, "SocketCarrier"),
+        (TLS, CLEAR, "GrpcServed"),
+        (CLEAR, TLS, "GrpcServed"),
+        (TLS, OFF, "GrpcServed"),
+    ],
 )
 @bounded
 async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode, there: BulkMode, way: str) -> None:
@@ -67,12 +80,46 @@ async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode,
         stream.cut()
 
 
-def test_a_lane_comes_about_when_the_loop_is_that_of_the_daemon() -> None:
+@pytest.mark.parametrize(("mode", "way"), [(CLEAR, "Checksummed"), (TLS, "SocketCarrier")])
+@pytest.mark.parametrize("library", [tls_transport._library, lambda: None])
+def test_a_lane_comes_about_when_the_loop_is_that_of_the_daemon(mode, way, library, monkeypatch) -> None:
+    monkeypatch.setattr(tls_transport, "_library", library)
+
     async def ask() -> str:
-        async with grpc_wire(name_the_way, CLEAR) as wire:
+        async with grpc_wire(name_the_way, mode) as wire:
             return await way_of(wire.open())
 
-    assert uvloop.run(ask()) == "Checksummed"
+    assert uvloop.run(ask()) == way
+
+
+@bounded
+async def test_tls_lane_is_used_only_while_both_ends_have_the_right_certificates() -> None:
+    own, foreign = (create_authority(CLUSTER, clock=SystemClock()) for _ in range(2))
+    async with grpc_wire(name_the_way, TLS, authority=own) as wire:
+
+        async def way(*, here: Credential, there: Credential) -> str:
+            wire.channels.credential = here
+            wire.bulk.renew(there)
+            return await way_of(wire.open())
+
+        here, there = wire.channels.credential, credential_of(own, THERE)
+        stranger = replace(credential_of(foreign, HERE), authority=own.certificate)
+        impostor = replace(credential_of(foreign, THERE), authority=own.certificate)
+        assert await way(here=stranger, there=there) == "GrpcServed"
+        assert await way(here=credential_of(own, THERE), there=there) == "GrpcServed"
+        assert await way(here=here, there=impostor) == "GrpcServed"
+        assert await way(here=here, there=here) == "GrpcServed"
+        assert await way(here=here, there=there) == "SocketCarrier"
+
+
+@bounded
+async def test_tls_lane_ends_when_its_node_is_removed() -> None:
+    async with grpc_wire(name_the_way, TLS) as wire:
+        stream = wire.open()
+        assert await way_of(stream) == "SocketCarrier"
+        assert wire.server.close_peer(HERE) == 1
+        with pytest.raises(DwError):
+            await stream.read()
 
 
 @pytest.mark.parametrize("silent", [False, True])

@@ -1,0 +1,95 @@
+"""Turns a connection to the bulk port into a carrier, at either end.
+
+    caller    [length u32][ticket], in the clear; then the TLS handshake, unless the mode is `clear`
+    server    a first message, the greeting, which tells that the ticket was good
+
+The ticket comes before TLS so that the daemon can pass the connection to another process. It need not be secret: the
+caller must also present the very certificate with which it asked for the ticket.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from contextlib import ExitStack
+from functools import lru_cache
+
+from dwd.base.errors import PermissionDenied
+from dwd.net.http import tls
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc.bulk.checksums import Checksummed
+from dwd.net.rpc.bulk.tickets import SHOWN, TICKET_BYTES, TICKET_SECONDS
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime import tls_transport
+from dwd.runtime.files import Buffer
+
+
+async def connect(
+    host: str, port: int, ticket: bytes, credential: Credential | None, name: str
+) -> tuple[Opened[Buffer], bytes]:
+    """Returns the carrier and the greeting. The server's certificate must have `name`. Raises OSError, DwError."""
+    loop = asyncio.get_running_loop()
+    family, *_, address = (await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0]
+    with ExitStack() as failed:
+        connection = failed.enter_context(socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await loop.sock_connect(connection, address)
+        await loop.sock_sendall(connection, SHOWN.pack(TICKET_BYTES, ticket))
+        if credential is None:
+            carrier = await SocketCarrier.over(connection)
+        else:
+            carrier = await tls_transport.connect(SocketCarrier, connection, _client_context(credential), name)
+        failed.callback(carrier.cut)
+        greeting = bytes(await carrier.read() or b"")
+        _ = failed.pop_all()
+    return carrier if credential else Checksummed(carrier), greeting
+
+
+async def read_ticket(connection: socket.socket) -> bytes:
+    """Reads nothing beyond the ticket. Raises OSError."""
+    shown = b""
+    while missing := SHOWN.size - len(shown):
+        if not (piece := await asyncio.get_running_loop().sock_recv(connection, missing)):
+            raise ConnectionResetError("closed before a ticket was presented")
+        shown += piece
+    return shown[-TICKET_BYTES:]
+
+
+async def accept(
+    connection: socket.socket, credential: Credential | None, caller: bytes, greeting: bytes = b""
+) -> Opened[Buffer]:
+    """Takes over a connection whose ticket was read. `caller` is a certificate in PEM. Raises OSError, DwError."""
+    with ExitStack() as failed:
+        own = failed.enter_context(socket.socket(fileno=connection.detach()))
+        own.setblocking(False)
+        if credential is None:
+            carrier = await SocketCarrier.over(own)
+        else:
+            carrier, context = SocketCarrier(), _server_context(credential)
+            await tls_transport.accept(lambda: carrier, own, context, ssl_handshake_timeout=TICKET_SECONDS)
+        failed.callback(carrier.cut)
+        if credential is not None:
+            presented = carrier.transport.get_extra_info("ssl_object")
+            if presented is None or presented.getpeercert(True) != ssl.PEM_cert_to_DER_cert(caller.decode()):
+                raise PermissionDenied("bulk.bad_ticket", "the ticket was issued for another certificate")
+        await carrier.write(greeting)
+        _ = failed.pop_all()
+    return carrier if credential else Checksummed(carrier)
+
+
+@lru_cache(maxsize=1)
+def _server_context(credential: Credential) -> ssl.SSLContext:
+    context = tls.server_context()
+    context.load_verify_locations(cadata=credential.authority.decode())
+    context.verify_mode, context.num_tickets = ssl.CERT_REQUIRED, 0
+    tls.load_pair(context, credential.certificate, credential.key)
+    return context
+
+
+@lru_cache(maxsize=1)
+def _client_context(credential: Credential) -> ssl.SSLContext:
+    context = tls.new_client_context(credential.authority)
+    tls.load_pair(context, credential.certificate, credential.key)
+    return context
