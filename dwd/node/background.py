@@ -12,11 +12,9 @@ import structlog
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.purges import PurgeRouter
-from dwd.blocks.devices.scrub_worker import ScrubWorker
-from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
+from dwd.blocks.devices.volume_workers import CompactionWorker, SweptHere
 from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
 from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.blocks.healing.context import HealContext
@@ -52,12 +50,13 @@ from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.meta.workers.version import VersionWorker
 from dwd.net.discovery.finder import Finder
 from dwd.node.blocks.control_topology import ControlTopology
-from dwd.node.blocks.healing import follow_pace, open_healing, scrub_days, scrub_worker
+from dwd.node.blocks.healing import follow_pace, open_healing, scrub_days
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.context import NodeContext
+from dwd.node.device_processes.host import ProcessHost
 from dwd.node.identity.renewal import certificate_worker
 from dwd.node.job_runner import is_finalizing, job_runner
 from dwd.node.membership.announce import AnnounceWorker
@@ -101,8 +100,6 @@ class Background:
     catalogue: ClientCatalogue
     healing: HealContext
     reports: NodeBlockReports
-    findings: BadFragments
-    scrub: ScrubWorker
     objects: ObjectService
     tiers: RemoteTiers
     regions: NodeRegions
@@ -125,7 +122,9 @@ class Background:
         """Register the fragment service; nothing works yet."""
         async with AsyncExitStack() as stack:
             topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
-            FragmentServer(storage.fragments, node_context.clock).add_to(network.server, network.bulk)
+            pass_on = storage.host.pass_bulk if isinstance(storage.host, ProcessHost) else None
+            FragmentServer(storage.fragments, node_context.clock).add_to(network.server, network.bulk, pass_on)
+            storage.host.scrub_days = partial(scrub_days, metadata.client.view, node_context.identity.node_id)
             remote = RemoteFragments(network.channels, node_context.clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
@@ -138,7 +137,7 @@ class Background:
                 open_healing(node_context, network, storage, topology, store, router, catalogue)
             )
             context = await stack.enter_async_context(open_objects(node_context, metadata.client, store))
-            objects, findings = ObjectService(context), BadFragments()
+            objects = ObjectService(context)
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
             workers = WorkerRunner(tasks, node_context.clock, node_context.rng)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
@@ -156,8 +155,6 @@ class Background:
                 catalogue=catalogue,
                 healing=healing,
                 reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
-                findings=findings,
-                scrub=scrub_worker(node_context, storage, metadata.client.view, findings),
                 regions=regions,
                 objects=objects,
                 tiers=tiers,
@@ -179,8 +176,8 @@ class Background:
         """
         self.network.whereabouts.listen_at(addresses.grpc)
         self._start_local_workers()
-        self.storage.fragments.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
-        self.storage.fragments.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
+        self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
+        self.storage.host.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
         self.network.whereabouts.on_learned = partial(self.workers.wake, self.finder.name)
         view = self.metadata.client.view
 
@@ -224,10 +221,12 @@ class Background:
             ask=lambda node: clocks.unix_ms(node, seconds=ASK_SECONDS),
             on_removed=removed,
         )
-        local = self.storage.fragments
+        host = self.storage.host
         self._run(removal, self.finder, self.storage.monitor, TrimWorker())
-        self._run(IndexWorker(local), CompactionWorker(local, self.findings.add))
-        self._run(self.scrub, pace=PACE_FULL)
+        self._run(*host.upkeep)
+        self._run(host.scrub, pace=PACE_FULL)
+        if isinstance(host, ProcessHost):
+            host.on_restart = partial(self.workers.wake, self.storage.monitor.name)
 
     def _start_cluster_workers(self, addresses: NodeAddresses) -> None:
         context, meta = self.node_context, self.metadata.client
@@ -318,7 +317,7 @@ class Background:
                 memory=self.store.background,
             ),
             BadFragmentWorker(
-                findings=self.findings,
+                findings=self.storage.host.findings,
                 local=self.storage.fragments,
                 reports=self.store.reports,
                 topology=self.topology,

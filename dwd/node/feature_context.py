@@ -40,7 +40,7 @@ def feature_context(
         blocks=background.reports,
         healing=background.healing,
         topology=background.topology,
-        scrub=background.scrub,
+        scrub=background.storage.host.scrub,
         latencies=background.store.latencies,
         depots=background.tiers,
         regions=background.regions.context,

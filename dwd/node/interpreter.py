@@ -1,17 +1,20 @@
-"""Prepares a process of a node, be it the daemon or a gateway worker."""
+"""Prepares a process of a node, be it the daemon, a gateway worker or that of a device."""
 
 from __future__ import annotations
 
 import encodings.idna  # noqa: F401 - resolving a name needs it, perhaps when no file can be opened any more
+from typing import TYPE_CHECKING
 
+from dwd.base.frozen import frozen
 from dwd.net.keys.fips import OpenSsl, require_fips
-from dwd.node.config.settings import Settings
 from dwd.runtime.allocator import give_memory_back
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.config.sections import LogFormat
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
 from dwd.runtime.observability import logs
 from dwd.runtime.process_metrics import watch_process
+
+if TYPE_CHECKING:
+    from dwd.node.config.settings import Settings
 
 GC_THRESHOLDS = (5_000, 3, 400)
 """A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
@@ -19,21 +22,34 @@ full ones look through (25,000 objects), the third keeps those rare. `gc.freeze`
 """
 
 
-def prepare_process(settings: Settings) -> DescriptorLimit:
+@frozen
+class ProcessOptions:
+    """The settings that every process needs. `json_logs` is None to decide by the terminal."""
+
+    node: str
+    log_level: str
+    json_logs: bool | None
+    fips: bool
+
+
+def options_of(settings: Settings) -> ProcessOptions:
+    telemetry = settings.telemetry
+    json_logs = None if telemetry.log_format.value == "auto" else telemetry.log_format.value == "json"
+    return ProcessOptions(
+        node=settings.node.name, log_level=telemetry.log_level.value, json_logs=json_logs, fips=settings.crypto.fips
+    )
+
+
+def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     """Sets up the allocator, file descriptors, the log and the metrics of the process.
 
     Raises SafetyRefused where FIPS mode is asked for and cannot be had.
     """
-    if settings.crypto.fips:
+    if options.fips:
         require_fips(OpenSsl())
     give_memory_back()
     limit = raise_limit()
     RESERVED.hold(RESERVE)
-    wanted = settings.telemetry.log_format
-    logs.configure(
-        level=logs.Level(settings.telemetry.log_level.value),
-        node=settings.node.name,
-        as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON,
-    )
+    logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)
     watch_process(SystemClock())
     return limit

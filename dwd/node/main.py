@@ -22,7 +22,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon
 from dwd.node.feature_host import import_starts
 from dwd.node.features import FEATURES
-from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
+from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
 from dwd.node.ports import Ports
 from dwd.runtime.allocator import keeping_no_spare_memory
 from dwd.runtime.descriptors import DescriptorLimit
@@ -51,7 +51,7 @@ def run_daemon(
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
     pin_package()
-    _say_descriptors(settings, prepare_process(settings))
+    _say_descriptors(settings, prepare_process(options_of(settings)))
     for name in former:
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)

@@ -54,4 +54,6 @@ class Ports:
     """Does for bulk lanes what `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
     """Makes what serves the fragments on this node's own devices."""
+    device_module: tuple[str, ...] = ("dwd.node.device_processes",)
+    """The module that runs the process of a device, and its first arguments."""
     alert_rules: RuleSource = field(default_factory=RuleSource)

@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
-import structlog
-
-from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId, hex_id
-from dwd.blocks.devices.service import LocalFragments
-from dwd.blocks.devices.telemetry import watch_space
+from dwd.blocks.devices.host import DEVICE_THREADS, DeviceHost
+from dwd.blocks.devices.ports import DeviceService
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.blocks.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.node.context import NodeContext
+from dwd.node.device_processes.host import ProcessHost
+from dwd.node.processes.build import build_on_disk
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
-
-DEVICE_THREADS = 8
-"""The threads that serve each device."""
-_log = structlog.get_logger("dwd.node")
 
 
 @frozen
@@ -31,7 +26,11 @@ class Storage:
     log: RaftLog
     devices: DeviceSet
     monitor: DeviceMonitor
-    fragments: LocalFragments
+    host: DeviceHost | ProcessHost
+
+    @property
+    def fragments(self) -> DeviceService:
+        return self.host.fragments
 
     @classmethod
     @asynccontextmanager
@@ -51,39 +50,37 @@ class Storage:
             )
             stack.push_async_callback(log.close)
             node_context.starts.renew(node_context.paths.data)
+            pools = stack.enter_context(ExitStack())
+            host = await _host(node_context)
+            stack.push_async_callback(host.close)
             setup = DeviceSetup(
                 files=node_context.files,
                 vfs=node_context.vfs,
                 paths=node_context.paths,
                 cluster=node_context.identity.cluster_id,
-                make_pool=partial(_threads, stack),
-                clock=node_context.clock,
+                make_pool=partial(_threads, pools, 1 if isinstance(host, ProcessHost) else DEVICE_THREADS),
                 rng=node_context.rng,
                 volume_bytes=settings.blocks.volume_bytes,
                 reserve_share=settings.blocks.reserve_percent / 100,
                 data_is_fresh=node_context.claim.fresh,
                 starts=node_context.starts,
-                on_failed=_device_failed,
+                open=host.open,
             )
             opener = DeviceOpener(setup, settings.devices)
             devices = await open_devices(setup, opener)
-            fragments = node_context.ports.fragments(node_context.clock)
-            stack.push_async_callback(fragments.close)
-            for device in devices.open_devices():
-                fragments.add(device)
-            stack.callback(watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves}))
             tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: node_context.on_fatal(error)))
-            monitor = DeviceMonitor(opener=opener, fragments=fragments, tasks=tasks)
-            yield cls(log=log, devices=devices, monitor=monitor, fragments=fragments)
+            monitor = DeviceMonitor(opener=opener, tasks=tasks)
+            yield cls(log=log, devices=devices, monitor=monitor, host=host)
 
 
-def _threads(stack: AsyncExitStack) -> ThreadPoolExecutor:
+async def _host(node_context: NodeContext) -> DeviceHost | ProcessHost:
+    if node_context.settings.blocks.device_processes:
+        return ProcessHost(node_context, await asyncio.to_thread(build_on_disk))
+    return DeviceHost(node_context.ports.fragments(node_context.clock), node_context.files, node_context.clock)
+
+
+def _threads(stack: ExitStack, count: int) -> ThreadPoolExecutor:
     """Make threads for one device. A stop does not wait for them: they may hang with their disk."""
-    pool = started_pool(DEVICE_THREADS, "dwd-device")
+    pool = started_pool(count, "dwd-device")
     stack.callback(pool.shutdown, wait=False)
     return pool
-
-
-def _device_failed(device: DeviceId, error: DwError) -> None:
-    """Log that a device failed. The announcer tells control of it."""
-    _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)

@@ -9,12 +9,14 @@ Layout of the undo directory:
     data-N    0 inode u64 | then records: size before u64 | offset u64 | length u32 | crc32 u32 | the old bytes
     names     one line of JSON for each change of names: what to do to take it back
     saved-N   a file that was removed or replaced
+    child-X   the undo directory of a child process, which holds a lock on it
     roots     the directories that hold the data, one a line
 Hazard: a record cut short by the kill is ignored: the change it was to precede had not begun.
 """
 
 from __future__ import annotations
 
+import fcntl
 import itertools
 import json
 import os
@@ -23,6 +25,7 @@ import struct
 import threading
 import zlib
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
@@ -175,16 +178,40 @@ class UndoLog:
                 _ = file.write(json.dumps(asdict(undo)) + "\n")
 
 
+@contextmanager
+def of_child(directory: Path, name: str) -> Iterator[Path]:
+    """Yields an empty undo directory within that of the parent. What an earlier child has written stays written."""
+    own = directory / f"child-{name}"
+    own.mkdir(exist_ok=True)
+    with _locked(own):
+        for one in own.iterdir():
+            one.unlink()
+        yield own
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
 def drop_unsynced(directory: Path, rng: Rng | None = None) -> int:
     """Lose power: put back, from a dead process's undo directory, everything it had not synced; how many changes.
 
     With `rng` each file loses all, nothing or only its last unsynced writes, the first one lost is torn (some of its
     sectors stay), and names are lost or not from some point on, as a disk might have it. The undo directory is removed.
     """
+    dropped = 0
+    for child in sorted(directory.glob("child-*")):
+        with _locked(child):  # it dies a moment after its parent
+            dropped += drop_unsynced(child, rng) if (child / _ROOTS).exists() else 0
     names = _read_names(directory)
     kept = rng.below(len(names) + 1) if rng is not None and rng.below(2) else 0
     paths = _paths_by_inode(directory)
-    dropped = 0
     for log in sorted(directory.glob("data-*")):
         content = log.read_bytes()
         if len(content) < _INODE.size:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -20,6 +21,7 @@ import typer
 from dwd.features.alerting.rules.table import RuleSource
 from dwd.node.cli import main
 from dwd.node.commands.common import ConfigOption
+from dwd.node.processes.build import join_daemon
 from dwd.runtime.importing import importing
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, no_args_is_help=True)
@@ -58,7 +60,31 @@ def run(
         ports = faulty_ports(settings, faults, ports.disk)
     if hurry_alerts:
         ports = replace(ports, alert_rules=RuleSource(fast_rules))
-    sys.exit(run_daemon(settings, ports))
+    given = {"--config": config, "--faults": faults, "--record-unsynced": record_unsynced}
+    passed = [*given.items(), *(("--ignore-syncs", one) for one in ignore_syncs or ())]
+    module = ("dwd.testing.daemon", "device", *(f"{name}={path}" for name, path in passed if path is not None))
+    sys.exit(run_daemon(settings, replace(ports, device_module=module)))
+
+
+@app.command(hidden=True)
+def device(
+    build: str,
+    descriptor: int,
+    config: ConfigOption = None,
+    record_unsynced: Path | None = None,
+    ignore_syncs: list[Path] | None = None,
+    faults: Path | None = None,
+) -> None:
+    """Run the process of a device with the same faults. The daemon starts it."""
+    join_daemon(build)
+    with importing():
+        from dwd.node.config.load import load
+        from dwd.node.device_processes.process import run_process
+        from dwd.testing.ports import device_ports
+
+    run_process(
+        descriptor, partial(device_ports, load(config, os.environ), faults, record_unsynced, ignore_syncs or ())
+    )
 
 
 if __name__ == "__main__":

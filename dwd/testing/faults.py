@@ -153,12 +153,17 @@ class Faults:
         """Lead every connection through a relay, and follow FILE meanwhile."""
         _log.warning("faults are injected here: this is a test", rules=str(self._path))
         relay = self._relay = self.relay(own, directory)
-        async with Tasks("faults", _failed) as tasks:
-            _ = tasks.spawn(self.run(), name="rules")
+        async with self.following():
             try:
                 yield relay
             finally:
                 await relay.close()
+
+    @asynccontextmanager
+    async def following(self) -> AsyncIterator[None]:
+        async with Tasks("faults", _failed) as tasks:
+            _ = tasks.spawn(self.run(), name="rules")
+            yield
 
     def _detour(self, node: NodeId, port: int) -> tuple[str, int]:
         return self._relay.detour(node, port)

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
+from dwd.base.ids import hex_id
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
+from dwd.node.device_processes.messages import ProcessConfig
+from dwd.node.device_processes.process import ProcessPorts
 from dwd.node.ports import Disk, Ports
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.undo_log import UndoLog
+from dwd.runtime.undo_log import UndoLog, of_child
 from dwd.testing.faults import Faults
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs
@@ -28,6 +32,27 @@ def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Pa
 
 def faulty_ports(settings: Settings, rules: Path, disk: Disk) -> Ports:
     """Returns ports that obey the file `rules`. Raises InvalidArgument beyond loopback, NotFound for no node yet."""
+    return _faults(settings, rules).ports(disk)
+
+
+@asynccontextmanager
+async def device_ports(
+    settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path], config: ProcessConfig
+) -> AsyncIterator[ProcessPorts]:
+    """Yields the same ports for the process of a device."""
+    async with AsyncExitStack() as stack:
+        ports = Ports()
+        if undo is not None:
+            own = stack.enter_context(of_child(undo, hex_id(config.marker.device)))
+            ports = Ports(disk=recording_disk(settings, own, ignoring=ignoring))
+        if rules is not None:
+            faults = _faults(settings, rules)
+            ports = faults.ports(ports.disk)
+            await stack.enter_async_context(faults.following())
+        yield ProcessPorts(files=ports.disk.files, vfs=ports.disk.vfs, clock=ports.clock, fragments=ports.fragments)
+
+
+def _faults(settings: Settings, rules: Path) -> Faults:
     clock = SystemClock()
     node = identities.load(paths_of(settings).identity, clock=clock, although_expired=True).node_id
-    return Faults(rules, settings, node, clock).ports(disk)
+    return Faults(rules, settings, node, clock)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from dwd.base.clock import Clock
     from dwd.base.formats.audit.events import AuditEvent
     from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
-    from dwd.blocks.devices.scrub_worker import ScrubWorker
+    from dwd.blocks.devices.ports import Scrubbing
     from dwd.blocks.healing.context import HealContext
     from dwd.blocks.latency import Latencies
     from dwd.blocks.placement.topology import Topology
@@ -195,7 +195,7 @@ class AdminContext:
     blocks: BlockReports
     healing: HealContext
     topology: Topology
-    scrub: ScrubWorker
+    scrub: Scrubbing
     latencies: Latencies
     """How devices have been answering this node."""
     depots: RemoteTiers

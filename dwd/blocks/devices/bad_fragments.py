@@ -46,10 +46,14 @@ class BadFragments:
 
     def add(self, device: DeviceId, key: FragmentKey, cause: str) -> None:
         _FOUND.add(1, cause=cause)
+        self.keep(BadFragment(device=device, key=key, cause=cause))
+
+    def keep(self, finding: BadFragment) -> None:
+        """Queues a finding that has been counted."""
         if len(self._waiting) >= FINDINGS_MAX:
             _DROPPED.add(1)
             return
-        self._waiting[device, key] = BadFragment(device=device, key=key, cause=cause)
+        self._waiting[finding.device, finding.key] = finding
 
     def first(self, limit: int) -> list[BadFragment]:
         return [self._waiting[at] for at in list(self._waiting)[:limit]]

@@ -133,7 +133,12 @@ class Pacing:
         self.ceiling = max(float(ceiling), float(FLOOR_BYTES))
         self.fixed: float | None = None
         self.lag = lag
+        self.reported: dict[DeviceId, float] = {}
+        """The rates of the devices that run in other processes."""
         self._pacers: dict[DeviceId, DevicePacer] = {}
+
+    def rate_of(self, device: DeviceId) -> float:
+        return self.reported[device] if device in self.reported else self.of(device).rate
 
     def of(self, device: DeviceId) -> DevicePacer:
         pacer = self._pacers.get(device)

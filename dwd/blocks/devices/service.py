@@ -6,18 +6,19 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
 
+from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageFailed, Unavailable
-from dwd.base.ids import BlockId, DeviceId, hex_id
+from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
 from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device import Device
-from dwd.blocks.devices.device_facts import DeviceStats
+from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.blocks.devices.held_fragments import verified
 from dwd.blocks.devices.pacing import Pacing
-from dwd.blocks.devices.purges import Purges
+from dwd.blocks.devices.purges import Purges, owned_page
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import tracing
@@ -59,6 +60,20 @@ class LocalFragments:
 
     def devices(self) -> tuple[Device, ...]:
         return tuple(self._devices.values())
+
+    def writable(self) -> list[DeviceId]:
+        return [one.id for one in self._devices.values() if one.state is DeviceState.OPEN]
+
+    async def aged(
+        self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
+    ) -> list[tuple[CopyKey, Owner | None]]:
+        """Does as `owned_page`."""
+        return await owned_page(self._device(device), after, limit, before)
+
+    async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
+        """Has the device refuse writes of older layouts. Raises StorageFailed."""
+        if epoch > (fence := self._device(device).fence).epoch:
+            await asyncio.to_thread(fence.raise_to, epoch)
 
     async def put(self, fragment: PutFragment, *, deadline: float) -> None:
         device = self._device(fragment.device)

@@ -15,7 +15,7 @@ from dwd.base.ids import DeviceId, Stamp, hex_id
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.fragments import CopyKey
-from dwd.blocks.devices.purges import owned_page
+from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.volumes.compaction import COPY_BYTES, Compaction, sparse_volume
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -117,28 +117,24 @@ class CompactionWorker:
 class SweptHere:
     """The devices of this node, as the orphan sweep sees them."""
 
-    def __init__(self, local: LocalFragments) -> None:
+    def __init__(self, local: DeviceService) -> None:
         self._local = local
 
     def devices(self) -> list[SweptVolumes]:
-        return [SweptVolumes(device) for device in self._local.devices() if device.state is DeviceState.OPEN]
+        return [SweptVolumes(self._local, device) for device in self._local.writable()]
 
 
 class SweptVolumes:
     """Implements `dwd.blocks.healing.orphans.SweptDevice`."""
 
-    def __init__(self, device: Device) -> None:
-        self._device = device
-
-    @property
-    def id(self) -> DeviceId:
-        return self._device.id
+    def __init__(self, local: DeviceService, device: DeviceId) -> None:
+        self._local, self.id = local, device
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
-        return await owned_page(self._device, after, limit, before)
+        return await self._local.aged(self.id, after, limit, before)
 
-    async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
-        await self._device.delete_copies(copies)
+    async def delete_copies(self, copies: Sequence[CopyKey], *, deadline: float) -> None:
+        await self._local.delete_copies(self.id, copies, deadline=deadline)
 
 
 def open_volumes(local: LocalFragments) -> list[Volumes]:

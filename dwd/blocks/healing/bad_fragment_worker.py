@@ -15,7 +15,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import BlockId, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragment, BadFragments
-from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.fragments import Fragments
 from dwd.blocks.healing.drain_progress import Shards
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import locations
@@ -40,7 +40,7 @@ class BadFragmentWorker:
         self,
         *,
         findings: BadFragments,
-        local: LocalFragments,
+        local: Fragments,
         reports: Reports,
         topology: Topology,
         shards: Shards,
@@ -84,10 +84,9 @@ class BadFragmentWorker:
     async def _forget(self, finding: BadFragment) -> None:
         """Deletes the fragment. If its block is so new that a row may still appear, it stays until the next pass."""
         young = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
-        device = next((d for d in self._local.devices() if d.id == finding.device), None)
-        if device is None or finding.key.block[:8] > young:
+        if finding.key.block[:8] > young:
             return
         try:
-            await device.delete((finding.key,))
+            await self._local.delete(finding.device, (finding.key,), deadline=self._clock.monotonic() + ASK_SECONDS)
         except DwError as error:
             _log.info("bad fragment not removed", block=finding.key.block.hex(), error=error.message)

@@ -67,7 +67,7 @@ class SweptDevice(Protocol):
         """
         ...
 
-    async def delete_copies(self, copies: Sequence[CopyKey]) -> None: ...
+    async def delete_copies(self, copies: Sequence[CopyKey], *, deadline: float) -> None: ...
 
 
 class SweptDevices(Protocol):
@@ -165,7 +165,7 @@ class OrphanWorker:
             elif asked_at - first >= grace:
                 due.append(copy)
         if due:
-            await device.delete_copies(due)
+            await device.delete_copies(due, deadline=self._clock.monotonic() + OWNER_SECONDS)
             _REMOVED.add(len(due))
             _log.info("orphans removed", device=hex_id(device.id), count=len(due))
             for copy in due:

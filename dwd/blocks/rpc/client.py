@@ -11,6 +11,7 @@ requests are sent again here: a change of all routes at once must not look like 
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -75,13 +76,12 @@ IN_BACKGROUND = StreamSet(2, 3, BACKGROUND_BYTES_MAX)
 _log = structlog.get_logger("dwd.blocks")
 
 
-class RemoteFragments:
-    """`NodeFragments` over bulk sockets or gRPC. Owned by one event loop."""
+class FragmentClient(ABC):
+    """`NodeFragments` over the streams that a subclass provides. Owned by one event loop."""
 
-    def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
-        self._channels, self._clock, self._dialer = channels, clock, dialer or BulkDialer(channels)
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
         self._inflight: dict[tuple[NodeId, StreamSet], ByteBudget] = {}
-        self._links: Links[Stream] = Links(channels, ChannelKind.BULK, Tasks("blocks.remote", _failed), self._open)
 
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         request = wire.put_request(fragment, self._left_ms(deadline))
@@ -141,9 +141,13 @@ class RemoteFragments:
         request = wire.purge_request(device, order, buckets, self._left_ms(deadline))
         return await self._send(node, device, request, wire.decode_purge_response, deadline, Purpose.REPAIR)
 
-    async def close(self) -> None:
-        await self._links.close()
-        await self._dialer.close()
+    @abstractmethod
+    def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
+        """Returns an open stream, whose number is one of a `StreamSet`."""
+
+    def _new_stream(self, connect: Callable[[], Opened[Buffer]], moved: Callable[[], bool] = bool) -> Stream:
+        unanswered = partial(_unanswered, moved)
+        return RpcClient(connect, BatchCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
 
     def _send(
         self,
@@ -163,7 +167,7 @@ class RemoteFragments:
         rank = 1 if purpose is Purpose.REPAIR else 0
 
         def send() -> asyncio.Future[memoryview]:
-            return self._links.to(node, way.small if bulk < SMALL_BLOCK_BYTES else way.large).ask(
+            return self._stream(node, device, way.small if bulk < SMALL_BLOCK_BYTES else way.large).ask(
                 request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
             )
 
@@ -196,19 +200,41 @@ class RemoteFragments:
             )
         return budget
 
-    def _open(self, node: NodeId, channel: grpc.aio.Channel) -> Stream:
-        def connect() -> Opened[Buffer]:
-            return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire)
-
-        unanswered = partial(_unanswered, partial(self._channels.moved, node, ChannelKind.BULK, channel))
-        stream: Stream = RpcClient(connect, BatchCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
-        return stream
-
     def _left_ms(self, deadline: float) -> int:
         left = int((deadline - self._clock.monotonic()) * 1000)
         if left <= 0:
             raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the node was contacted")
         return min(left, 0xFFFFFFFF)
+
+
+class RemoteFragments(FragmentClient):
+    """Uses bulk sockets or gRPC. The devices of a node share their streams, unless each has a process of its own."""
+
+    def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
+        super().__init__(clock)
+        self._channels, self._dialer = channels, dialer or BulkDialer(channels)
+        self._tasks = Tasks("blocks.remote", _failed)
+        self._links: dict[int, Links[Stream]] = {}
+        """By device; 0 has the shared streams."""
+
+    async def close(self) -> None:
+        await self._tasks.close()
+        for links in list(self._links.values()):
+            await links.close()
+        await self._dialer.close()
+
+    def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
+        part = device if node in self._dialer.has_parts else 0
+        if part not in self._links:
+            self._links[part] = Links(self._channels, ChannelKind.BULK, self._tasks, partial(self._open, part))
+        return self._links[part].to(node, number)
+
+    def _open(self, part: int, node: NodeId, channel: grpc.aio.Channel) -> Stream:
+        def connect() -> Opened[Buffer]:
+            return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire, part=part)
+
+        stream = self._new_stream(connect, partial(self._channels.moved, node, ChannelKind.BULK, channel))
+        return stream
 
 
 class _Traced(NamedTuple):

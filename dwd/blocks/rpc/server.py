@@ -1,236 +1,41 @@
-"""The fragment service of this node's devices. Register with `FragmentServer(...).add_to(rpc_server)`.
-
-Invariants: what came in one message is carried out and answered one by one, for its own purpose; puts of one device and
-purpose share an append, and none of them fails for another. Of what is received for background work, no more is taken
-from the wire than the memory budget allows; of answers, no more is made than a peer takes.
-"""
+"""The gRPC service of this node's fragments. Register it with `FragmentServer(...).add_to(rpc_server)`."""
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Awaitable, Iterator, Sequence
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
 import grpc
-import structlog
 
-from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, StorageFailed
-from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId
-from dwd.base.units import MIB
-from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
-from dwd.blocks.devices.service import LocalFragments
+from dwd.base.ids import DeviceId, parse_hex_id
 from dwd.blocks.rpc import wire
+from dwd.blocks.rpc.handler import FragmentHandler
 from dwd.net.rpc.bulk.listener import BulkListener
-from dwd.net.rpc.exchange.carrier import Carrier
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
-from dwd.net.rpc.exchange.core.server import Call, ServerLimits
+from dwd.net.rpc.bulk.tickets import PART
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
-from dwd.net.rpc.exchange.server import ServerStream
 from dwd.net.rpc.server import RpcServer
-from dwd.runtime.budget import ByteBudget
-from dwd.runtime.files import Buffer
-from dwd.runtime.tasks import Tasks
 
-RECEIVED_BYTES_MAX = 192 * MIB
-"""Requests of clients being carried out, of all peers; past it they get Busy."""
-BACKGROUND_BYTES_MAX = 32 * MIB
-"""Fragments of repair being written, of all peers; past it their streams are not read on."""
-STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)
-"""Of one stream: requests being carried out, and answers being made or waiting to be sent."""
-
-Request: TypeAlias = Call[memoryview]
-Stream: TypeAlias = ServerStream[memoryview, Pieces, Buffer]
-
-_log = structlog.get_logger("dwd.blocks")
+Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
+PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
+"""Has the process of a device serve the bulk socket that a call asks for."""
 
 
-class FragmentServer:
-    def __init__(self, local: LocalFragments, clock: Clock, *, limits: ServerLimits = STREAM_LIMITS) -> None:
-        self.local, self.clock, self._limits = local, clock, limits
-        self._received_bytes = 0
-        self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="repair fragments")
-
-    def add_to(self, server: RpcServer, bulk: BulkListener | None = None) -> None:
+class FragmentServer(FragmentHandler):
+    def add_to(self, server: RpcServer, bulk: BulkListener | None = None, pass_on: PassOn | None = None) -> None:
         """Registers the service before the server starts. With `bulk` it offers bulk sockets too."""
         methods: dict[str, grpc.RpcMethodHandler[Any, Any]]
         methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
         if bulk is not None:
-            offer = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, self.serve))
-            methods[bulk.mode.method("Lane")] = offer
+
+            async def offer(_: object, context: Context) -> None:
+                device = next((str(value) for key, value in context.invocation_metadata() or () if key == PART), "")
+                if pass_on is not None and device:
+                    await pass_on(DeviceId(parse_hex_id(device)), bulk, context)
+                else:
+                    await bulk.serve(context, self.serve, has_parts=pass_on is not None)
+
+            methods[bulk.mode.method("Lane")] = grpc.stream_stream_rpc_method_handler(offer)
         server.add_generic(wire.SERVICE, methods)
 
-    async def _exchange(self, _: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def _exchange(self, _: object, context: Context) -> None:
         await self.serve(GrpcServed(context))
-
-    async def serve(self, carrier: Carrier[Buffer]) -> None:
-        """Serve one stream until it ends. Raises what it broke by."""
-        async with Tasks("blocks.exchange", _failed) as tasks:
-            requests = _Requests(self, tasks)
-            await ServerStream(carrier, BatchCodec(), requests, requests.handle, limits=self._limits).run(tasks)
-
-    async def answer(self, request: wire.Request, size: int) -> Pieces:
-        """Carry out one request of `size` bytes. Raises DwError, struct.error (it is cut short)."""
-        with self._receiving(size):
-            return await self._carry_out(request)
-
-    async def put_many(self, fragments: Sequence[PutFragment], left_ms: int) -> list[Pieces]:
-        """Fragments of one device and one purpose that came together; the answer to each."""
-        began = self.clock.monotonic()
-        try:
-            with self._receiving(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
-                failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
-        except DwError as error:
-            failures = [error for _ in fragments]
-        done = wire.put_response(self.clock.monotonic() - began)
-        return [done if error is None else wire.error_response(error) for error in failures]
-
-    @contextmanager
-    def _receiving(self, size: int) -> Iterator[None]:
-        """Raises Busy."""
-        if self._received_bytes + size > RECEIVED_BYTES_MAX:
-            raise Busy("blocks.server_full", f"too much data in flight: {self._received_bytes} bytes are being written")
-        self._received_bytes += size
-        try:
-            yield
-        finally:
-            self._received_bytes -= size
-
-    async def get(self, request: wire.Request) -> Pieces:
-        """Read a fragment. Raises DwError, struct.error."""
-        key, offset, length, purpose = wire.decode_get(request)
-        began = self.clock.monotonic()
-        got = await self.local.get(
-            request.device, key, offset=offset, length=length, deadline=self.deadline(request.left_ms), purpose=purpose
-        )
-        return self.fetched(request, got, began)
-
-    def fetched(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
-        """Returns the answer to a read that began at that monotonic time."""
-        return wire.get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
-
-    async def _carry_out(self, request: wire.Request) -> Pieces:
-        deadline = self.deadline(request.left_ms)
-        match request.op:
-            case wire.Op.PUT | wire.Op.GET:
-                raise InvariantViolation("puts and gets are handled separately")
-            case wire.Op.DELETE:
-                await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.done_response()
-            case wire.Op.COPIES:
-                await self.local.delete_copies(request.device, wire.decode_copies(request), deadline=deadline)
-                return wire.done_response()
-            case wire.Op.LEFTOVERS:
-                await self.local.delete_leftovers(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.done_response()
-            case wire.Op.HELD:
-                blocks, verify = wire.decode_held(request)
-                held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
-                return wire.held_response(held)
-            case wire.Op.PURGE:
-                order, buckets = wire.decode_purge(request)
-                return wire.purge_response(await self.local.purge(request.device, order, buckets, deadline=deadline))
-
-    def deadline(self, left_ms: int) -> float:
-        return self.clock.monotonic() + left_ms / 1000
-
-
-@frozen(kw_only=False)
-class _Put:
-    call: Request
-    fragment: PutFragment
-    left_ms: int
-
-
-class _Requests:
-    """What one stream asks of the devices here; `Rules` of its exchange."""
-
-    def __init__(self, server: FragmentServer, tasks: Tasks) -> None:
-        self._server, self._tasks = server, tasks
-        self._serves_clients = False
-
-    def answer_bytes(self, request: memoryview) -> int:
-        return wire.answer_bytes(request)
-
-    def size(self, answer: Pieces) -> int:
-        return size_of(answer)
-
-    def refusal(self, request: memoryview, error: Exception) -> Pieces:
-        if isinstance(error, (struct.error, IndexError)):
-            return wire.error_response(InvalidArgument("blocks.request", "a fragment request is truncated"))
-        if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
-            return wire.error_response(error)
-        _log.error("fragment request failed", op=bytes(request[:1]).hex(), exc_info=error)
-        return wire.error_response(StorageFailed("blocks.request_failed", "the request failed unexpectedly"))
-
-    def too_many(self) -> DwError:
-        return Busy("blocks.stream_full", "too many requests")
-
-    def handle(self, calls: Sequence[Request], stream: Stream) -> Awaitable[None] | None:
-        puts: dict[tuple[DeviceId, Purpose], list[_Put]] = {}
-        for call in calls:
-            try:
-                request = wire.decode_request(call.request)
-                match request.op:
-                    case wire.Op.PUT:
-                        fragment = wire.decode_put(request)
-                        group = puts.setdefault((fragment.device, fragment.purpose), [])
-                        group.append(_Put(call, fragment, request.left_ms))
-                    case wire.Op.GET:
-                        self._get(call, request, stream)
-                    case _:
-                        stream.carry_out(call, partial(self._server.answer, request, call.size))
-            except (DwError, struct.error) as error:
-                stream.fail(call, error)
-        repairs: list[list[_Put]] = []
-        for (_, purpose), group in puts.items():
-            if purpose is Purpose.CLIENT:
-                self._serves_clients = True
-                _ = self._tasks.spawn(self._puts(group, stream), name="puts")
-            else:
-                repairs.append(group)
-        return self._start_repairs(repairs, stream) if repairs else None
-
-    def _get(self, call: Request, request: wire.Request, stream: Stream) -> None:
-        """Answer a client at once from the page cache; anything else takes a task."""
-        key, offset, length, purpose = wire.decode_get(request)
-        if purpose is Purpose.CLIENT:
-            self._serves_clients = True
-            began = self._server.clock.monotonic()
-            if (cached := self._server.local.cached(request.device, key, offset, length)) is not None:
-                stream.answer(call, self._server.fetched(request, cached, began))
-                return
-        stream.carry_out(call, partial(self._server.get, request))
-
-    async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
-        """On a stream that only repair uses, waits for memory before reading more. An older node mixes repair with
-        other requests; then its repair requests are told to retry.
-        """
-        for group in groups:
-            size = sum(len(put.fragment.content) for put in group)
-            deadline = self._server.deadline(0 if self._serves_clients else max(put.left_ms for put in group))
-            try:
-                lease = await self._server.background.take(size, deadline=deadline, line=self)
-            except Busy as error:
-                for put in group:
-                    stream.fail(put.call, error)
-                continue
-            writing = self._tasks.spawn(self._puts(group, stream), name="puts")
-            writing.add_done_callback(lambda _, lease=lease: lease.give())  # type: ignore[misc]
-
-    async def _puts(self, group: Sequence[_Put], stream: Stream) -> None:
-        try:
-            answers = await self._server.put_many([p.fragment for p in group], max(p.left_ms for p in group))
-        except Exception as error:  # noqa: BLE001 - the edge: the peer must get an answer
-            for put in group:
-                stream.fail(put.call, error)
-            return
-        for put, answer in zip(group, answers, strict=True):
-            stream.answer(put.call, answer)
-
-
-def _failed(task: str, error: BaseException) -> None:
-    _log.warning("fragment stream failed", task=task, error=str(error))

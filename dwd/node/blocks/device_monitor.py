@@ -9,7 +9,6 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
-from dwd.blocks.devices.service import LocalFragments
 from dwd.node.blocks.devices import DeviceDir, DeviceOpener
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
@@ -25,8 +24,8 @@ class DeviceMonitor:
     name = "node.devices"
     idle_seconds = 5.0
 
-    def __init__(self, *, opener: DeviceOpener, fragments: LocalFragments, tasks: Tasks) -> None:
-        self._opener, self._fragments, self._tasks = opener, fragments, tasks
+    def __init__(self, *, opener: DeviceOpener, tasks: Tasks) -> None:
+        self._opener, self._tasks = opener, tasks
         self._under_way: dict[Path, asyncio.Task[None]] = {}
 
     async def work(self) -> Progress:
@@ -52,8 +51,5 @@ class DeviceMonitor:
             _log.warning("device is still out of service", path=str(slot.path), code=error.code, error=error.message)
 
     async def _open(self, slot: DeviceDir) -> None:
-        if not await self._opener.is_back(slot):
-            return
-        await self._opener.open(slot)
-        if slot.device is not None:
-            self._fragments.add(slot.device)
+        if await self._opener.is_back(slot):
+            await self._opener.open(slot)

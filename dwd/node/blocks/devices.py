@@ -12,14 +12,15 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import structlog
 
-from dwd.base.clock import Clock, Rng
+from dwd.base.clock import Rng
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id, parse_hex_id
@@ -27,6 +28,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
 from dwd.blocks.devices.marker import MARKER, Marker, format_device, read_marker
 from dwd.node.data_dir.starts import StartTokens
+from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.membership.announce import LocalDevice, weight_of
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
@@ -34,6 +36,7 @@ from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
 
+OwnDevice = Device | DeviceProcess
 _ROOT = Path("/")
 _log = structlog.get_logger("dwd.node")
 
@@ -56,7 +59,7 @@ class DeviceDir:
     zone: str
     rack: str
     id: DeviceId | None
-    device: Device | None = None
+    device: OwnDevice | None = None
     reason: str = ""
     given_up: tuple[DeviceId, ...] = ()
     capacity_bytes: int = 0
@@ -71,7 +74,7 @@ class DeviceSet:
         self.slots = slots
         self._starts = starts
 
-    def open_devices(self) -> tuple[Device, ...]:
+    def open_devices(self) -> tuple[OwnDevice, ...]:
         return tuple(slot.device for slot in self.slots if slot.device is not None)
 
     def believe(self, device: DeviceId) -> None:
@@ -115,13 +118,12 @@ class DeviceSetup:
     paths: Paths
     cluster: ClusterId
     make_pool: Callable[[], Executor]
-    clock: Clock
     rng: Rng
     volume_bytes: int
     reserve_share: float
     data_is_fresh: bool
     starts: StartTokens
-    on_failed: Callable[[DeviceId, DwError], None]
+    open: Callable[[Path, Marker, DeviceOptions, Executor], Awaitable[OwnDevice]]
 
 
 class DeviceOpener:
@@ -165,27 +167,17 @@ class DeviceOpener:
         pool = self._pool(slot)
         marker, given_up, made = await asyncio.get_running_loop().run_in_executor(pool, _mark, setup, slot.path, before)
         slot.id, slot.given_up = marker.device, given_up
-        device = Device(
-            files=setup.files,
-            path=slot.path,
-            marker=marker,
-            pool=pool,
-            clock=setup.clock,
-            on_failed=setup.on_failed,
-            options=DeviceOptions(
-                scratch=setup.paths.data / "indexes",
-                vfs=setup.vfs,
-                volume_bytes=setup.volume_bytes,
-                reserve_share=setup.reserve_share,
-            ),
+        options = DeviceOptions(
+            scratch=setup.paths.data / "indexes",
+            vfs=setup.vfs,
+            volume_bytes=setup.volume_bytes,
+            reserve_share=setup.reserve_share,
         )
-        await device.open()
+        device, run = await setup.open(slot.path, marker, options, pool), asyncio.get_running_loop().run_in_executor
         try:
-            slot.suspect = await device.run(lambda: _suspicion(setup, device, made=made))
-            slot.capacity_bytes = (await device.run(lambda: setup.files.free_bytes(slot.path)))[1]
-            self._known[str(slot.path)] = KnownDevice(
-                device=device.id, mount=await device.run(lambda: _mount_of(slot.path))
-            )
+            slot.suspect = await run(pool, partial(_suspicion, setup, device, made=made))
+            slot.capacity_bytes = (await run(pool, setup.files.free_bytes, slot.path))[1]
+            self._known[str(slot.path)] = KnownDevice(device=device.id, mount=await run(pool, _mount_of, slot.path))
         except BaseException:
             await device.close()
             raise
@@ -221,7 +213,7 @@ async def open_devices(setup: DeviceSetup, opener: DeviceOpener) -> DeviceSet:
     return found
 
 
-def _suspicion(setup: DeviceSetup, device: Device, *, made: bool) -> str:
+def _suspicion(setup: DeviceSetup, device: OwnDevice, *, made: bool) -> str:
     """Return why the device may lack what the cluster believes it holds; empty when nothing says so."""
     if made:
         setup.starts.forget(device.path)

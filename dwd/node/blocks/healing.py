@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from functools import partial
 
 from dwd.base.ids import NodeId
-from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
-from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.healing.context import HealContext
 from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.healing.heal_queue import HealQueue
@@ -102,11 +99,6 @@ def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
 
     view.watch(follow)
     follow()
-
-
-def scrub_worker(node_context: NodeContext, storage: Storage, view: ControlView, findings: BadFragments) -> ScrubWorker:
-    period_days = partial(scrub_days, view, node_context.identity.node_id)
-    return ScrubWorker(local=storage.fragments, findings=findings, period_days=period_days, clock=node_context.clock)
 
 
 def scrub_days(view: ControlView, node: NodeId) -> float:

@@ -19,8 +19,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, LayoutEpoch, stamp_ms
-from dwd.blocks.devices.device_facts import DeviceState
-from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.layouts import widths_in_use
@@ -186,17 +185,16 @@ class FenceWorker:
     name = "blocks.fence"
     idle_seconds = 10.0
 
-    def __init__(self, *, local: LocalFragments, meta: MetaClient) -> None:
+    def __init__(self, *, local: DeviceService, meta: MetaClient) -> None:
         self._local = local
         self._meta = meta
 
     async def work(self) -> Progress:
         in_use = [row.epoch for row in self._meta.view.topology().layouts if not row.retired]
         failure: DwError | None = None
-        for device in self._local.devices() if in_use else ():
+        for device in self._local.writable() if in_use else ():
             try:
-                if in_use[0] > device.fence.epoch and device.state is DeviceState.OPEN:
-                    await asyncio.to_thread(device.fence.raise_to, in_use[0])
+                await self._local.raise_fence(device, in_use[0])
             except DwError as error:
                 failure = error
         if failure is not None:

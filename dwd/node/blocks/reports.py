@@ -8,7 +8,7 @@ from dwd.api.admin.context import DeviceReport, Exposure
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device_facts import DeviceState
-from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
@@ -26,7 +26,7 @@ class NodeBlockReports:
         self,
         *,
         devices: DeviceSet,
-        local: LocalFragments,
+        local: DeviceService,
         walker: Walker,
         catalogue: BlockCatalogue,
         meta: MetaClient,

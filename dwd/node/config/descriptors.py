@@ -9,7 +9,7 @@ almost none. `short` reports that case.
 
 from __future__ import annotations
 
-from dwd.net.rpc.bulk.tickets import LANES_MAX, BulkMode
+from dwd.net.rpc.bulk.tickets import BulkMode, lanes_max
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
 
@@ -43,7 +43,7 @@ def fd_budget(settings: Settings, limit: int) -> FdBudget:
         + len(settings.devices) * FILES_A_DEVICE
         + FILES_OF_LOG
         + FILES_OF_PROCESS
-        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * LANES_MAX)
+        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * lanes_max(limit))
     )
     total = sum(wanted.values())
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)

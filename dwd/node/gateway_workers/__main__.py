@@ -6,15 +6,11 @@ build must therefore never change.
 
 import sys
 
-from dwd.base.exits import Exit
-from dwd.node.gateway_workers.build import build_on_disk
+from dwd.node.processes.build import join_daemon
 from dwd.runtime.importing import importing
-from dwd.runtime.processes import die_with_parent
 
 if __name__ == "__main__":
-    die_with_parent()
-    if sys.argv[1] != build_on_disk():
-        sys.exit(Exit.CONFLICT)
+    join_daemon(sys.argv[1])
     with importing():
         from dwd.node.gateway_workers.worker.process import run_worker
 

@@ -1,26 +1,31 @@
 """Connects a worker to its own node's devices over Unix sockets, which need neither TLS nor a ticket.
 
 For each stream the worker creates a socket pair, and sends one end to the daemon over the local socket. That is a
-datagram socket that the worker has inherited.
+datagram socket that the worker has inherited. The datagram names the device, if that has a process of its own.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 
 from dwd.base.errors import Unavailable
-from dwd.base.ids import NodeId
+from dwd.base.ids import DeviceId, NodeId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.net.rpc.bulk.dialer import BulkDialer, Retire
+from dwd.net.rpc.bulk.local import local_stream
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
+
+_DEVICE_BYTES = 8
+PassLocal = Callable[[DeviceId, socket.socket], None]
+"""Has the process of a device serve a stream."""
 
 
 class LocalDialer(BulkDialer):
@@ -31,27 +36,18 @@ class LocalDialer(BulkDialer):
         self._own, self._local = own, local
 
     async def _connect(
-        self, node: NodeId, lane: str, otherwise: str, retire: Retire | None, ending: ExitStack
+        self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
         if node != self._own:
-            return await super()._connect(node, lane, otherwise, retire, ending)
-        try:
-            with ExitStack() as failed:
-                near, far = map(failed.enter_context, socket.socketpair())
-                _ = socket.send_fds(self._local, [b"\0"], [far.fileno()])
-                far.close()
-                _ = failed.pop_all()
-        except OSError as error:
-            raise Unavailable(
-                "gateway.no_stream", f"cannot open a stream to this node's daemon: {error.strerror}"
-            ) from error
-        carrier = await SocketCarrier.over(near)
-        ending.callback(carrier.cut)
-        return carrier
+            return await super()._connect(node, part, methods, retire, ending)
+        device = part.to_bytes(_DEVICE_BYTES)
+        return await local_stream(lambda far: socket.send_fds(self._local, [device], [far.fileno()]), ending)
 
 
 @contextmanager
-def open_local_socket(server: FragmentServer, tasks: Tasks) -> Iterator[socket.socket]:
+def open_local_socket(
+    server: FragmentServer, tasks: Tasks, pass_on: PassLocal | None = None
+) -> Iterator[socket.socket]:
     """Yields the worker's end, and serves the streams that come through it."""
     own, other = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
 
@@ -63,8 +59,14 @@ def open_local_socket(server: FragmentServer, tasks: Tasks) -> Iterator[socket.s
             carrier.cut()
 
     def take() -> None:
-        for descriptor in socket.recv_fds(own, 1, 1)[1]:
-            _ = tasks.spawn(serve(socket.socket(fileno=descriptor)), name="fragments")
+        device, descriptors, *_ = socket.recv_fds(own, _DEVICE_BYTES, 1)
+        for descriptor in descriptors:
+            stream = socket.socket(fileno=descriptor)
+            if pass_on is None or not any(device):
+                _ = tasks.spawn(serve(stream), name="fragments")
+                continue
+            with stream, suppress(Unavailable):  # the worker sees its stream end
+                pass_on(DeviceId(int.from_bytes(device)), stream)
 
     with own, other:
         asyncio.get_running_loop().add_reader(own, take)

@@ -24,6 +24,7 @@ from dwd.node.background import Background
 from dwd.node.built_in import BUILT_IN
 from dwd.node.config.fields import declare_settings
 from dwd.node.context import NodeContext
+from dwd.node.device_processes.host import ProcessHost
 from dwd.node.feature_context import feature_context
 from dwd.node.feature_host import start_features
 from dwd.node.features import FEATURES
@@ -135,6 +136,7 @@ async def _start_s3(
             fragments,
             node_context.middleware,
             await_first_check=background.regions.await_first_check,
+            pass_local=host.pass_local if isinstance(host := background.storage.host, ProcessHost) else None,
         )
         await stack.enter_async_context(worker_pool.serving(s3, sockets, handler))
     else:

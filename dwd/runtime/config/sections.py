@@ -297,6 +297,13 @@ class Raft(Section):
 class Blocks(Section):
     """Object data on the devices."""
 
+    device_processes: bool = Field(
+        default=False,
+        description=(
+            "Run each device in a process of its own, for machines with many cores. The limits of [gateway] on a "
+            "worker's memory and silence apply to these processes too."
+        ),
+    )
     reserve_percent: float = Field(
         default=5.0,
         ge=0.0,

@@ -12,7 +12,9 @@ import pytest
 
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, hex_id
+from dwd.blocks.devices.host import DeviceHost
 from dwd.blocks.devices.marker import MARKER, format_device
+from dwd.blocks.devices.service import LocalFragments
 from dwd.node.blocks import devices
 from dwd.node.blocks.devices import DeviceDir, DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.node.data_dir.starts import StartTokens
@@ -33,24 +35,23 @@ class Machine:
         paths.identity.mkdir(parents=True, exist_ok=True)
 
     async def start(self, *directories: Path, fresh: bool = False) -> list[DeviceDir]:
+        host = DeviceHost(LocalFragments(SystemClock()), self.files, SystemClock())
         setup = DeviceSetup(
             files=self.files,
             vfs="",
             paths=self.paths,
             cluster=CLUSTER,
             make_pool=lambda: self.pool,
-            clock=SystemClock(),
             rng=SystemRng(),
             volume_bytes=1 << 24,
             reserve_share=0.0,
             data_is_fresh=fresh,
             starts=StartTokens(self.paths, self.files, SystemRng()),
-            on_failed=lambda _device, _error: None,
+            open=host.open,
         )
         opener = DeviceOpener(setup, [DeviceSettings(path=path) for path in directories])
         found = await open_devices(setup, opener)
-        for device in found.open_devices():
-            await device.close()
+        await host.close()
         return found.slots
 
 

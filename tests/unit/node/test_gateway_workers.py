@@ -33,7 +33,6 @@ from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.store.meter import Meter
 from dwd.net.http.sockets import listening_sockets
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
-from dwd.node.gateway_workers.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
 from dwd.node.gateway_workers.change_counters import ChangeCounters, CounterReader
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
@@ -41,6 +40,7 @@ from dwd.node.gateway_workers.messages import ROUND, WorkerReport
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonPeer
 from dwd.node.gateway_workers.worker.triage import Triage
+from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.increments import IncrementMerger, Increments, IncrementTracker

@@ -9,7 +9,6 @@ import pytest
 
 from dwd.base.errors import Conflict, StorageFailed, Unavailable
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
-from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.placement.core.layout import decode_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -281,27 +280,21 @@ async def test_nothing_retires_when_a_shard_does_not_answer() -> None:
     assert control.proposed == []
 
 
-class FencedDevice:
-    def __init__(self, *, broken: bool = False) -> None:
-        self.state, self.broken = DeviceState.OPEN, broken
-        self.fence, self.epoch = self, 0
-
-    def raise_to(self, epoch: int) -> None:
-        if self.broken:
-            raise StorageFailed("device.broken", "no")
-        self.epoch = epoch
-
-
 async def test_devices_are_fenced_below_the_oldest_layout_in_use_and_one_that_fails_stops_no_other() -> None:
     rows = layouts(3)
     control: Any = Control(topology(layouts=(replace(rows[0], retired=True), *rows[1:])))
-    here = (FencedDevice(broken=True), FencedDevice())
+    fences = {}
 
     class Local:
-        def devices(self) -> tuple[FencedDevice, ...]:
-            return here
+        def writable(self) -> list[int]:
+            return [1, 2]
+
+        async def raise_fence(self, device: int, epoch: int) -> None:
+            if device == 1:
+                raise StorageFailed("device.broken", "no")
+            fences[device] = epoch
 
     local: Any = Local()
     with pytest.raises(StorageFailed):
         await FenceWorker(local=local, meta=control).work()
-    assert here[1].epoch == 2
+    assert fences == {2: 2}

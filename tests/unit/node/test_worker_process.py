@@ -11,8 +11,8 @@ import pytest
 
 from dwd.api.admin.gateway_workers import GatewayWorkerState
 from dwd.api.config import Gateway
-from dwd.node.gateway_workers.calls import log_defect
-from dwd.node.gateway_workers.daemon import worker_process as seats
+from dwd.node.processes import supervisor as seats
+from dwd.node.processes.calls import log_defect
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.tasks import Tasks
 

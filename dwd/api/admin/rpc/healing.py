@@ -148,7 +148,7 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
             out_bytes=out.bytes if out else 0,
             in_fragments=into.blocks if into else 0,
             in_bytes=into.bytes if into else 0,
-            pace_bytes=parts.pacing.of(device).rate if device in local else 0.0,
+            pace_bytes=parts.pacing.rate_of(device) if device in local else 0.0,
         )
     longest = sorted(parts.queue.parked.values(), key=lambda parked: parked.since_ms)
     reply.parked.extend(_parked(context, parked, now) for parked in longest[:PARKED_SHOWN_MAX])

@@ -16,7 +16,7 @@ from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.pki.peers import node_server_name
 from dwd.net.rpc.bulk import handshake
-from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
+from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, lanes_max
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
@@ -53,24 +53,30 @@ class BulkDialer:
         self._channels, self._mode = channels, mode
         self._place = detour or self._beside_grpc
         self._calls: set[object] = set()
+        self.has_parts: set[NodeId] = set()
+        """The nodes on which a stream had better name its `part`, because that has a process of its own."""
         self._tasks = Tasks("rpc.bulk.dialer", _failed)
 
-    def open(self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None) -> Opened[Buffer]:
+    def open(
+        self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None, part: int = 0
+    ) -> Opened[Buffer]:
         """Returns a stream to the node: a bulk socket that the method `lane` offers, or else a call of `otherwise`."""
-        return _Stream(partial(self._connect, node, lane, otherwise, retire))
+        return LazyStream(partial(self._connect, node, part, (lane, otherwise), retire))
 
     async def close(self) -> None:
         """Stops trying for bulk sockets. Streams are ended by their owners."""
         await self._tasks.close()
 
     async def _connect(
-        self, node: NodeId, lane: str, otherwise: str, retire: Retire | None, ending: ExitStack
+        self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
-        ask = partial(self._ask_for_lane, node, lane)
+        lane, otherwise = methods
+        ask = partial(self._ask_for_lane, node, part, lane)
         if (opened := await ask(ending)) is not None:
             _OPENED.add(1, way=self._mode.value)
             return opened
         ending.close()
+        self.has_parts.discard(node)
         call = self._call(node, otherwise)
         ending.callback(call.cancel)
         if retire is not None and self._mode is not BulkMode.OFF:
@@ -78,18 +84,20 @@ class BulkDialer:
         _OPENED.add(1, way="grpc")
         return GrpcStream(call)
 
-    def _call(self, node: NodeId, method: str) -> Any:
+    def _call(self, node: NodeId, method: str, part: int = 0) -> Any:
         """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
-        return self._channels.to(node, ChannelKind.BULK).stream_stream(method)()
+        return self._channels.to(node, ChannelKind.BULK).stream_stream(method)(
+            metadata=[(PART, hex_id(part))] if part else None
+        )
 
-    async def _ask_for_lane(self, node: NodeId, lane: str, ending: ExitStack) -> _BulkSocket | None:
+    async def _ask_for_lane(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | None:
         if (
             self._mode is BulkMode.OFF
-            or len(self._calls) >= LANES_MAX
+            or len(self._calls) >= lanes_max()
             or self._channels.address(node).startswith(TUNNEL)
         ):
             return None
-        call = self._call(node, self._mode.method(lane))
+        call = self._call(node, self._mode.method(lane), part)
         self._calls.add(call)
         call.add_done_callback(self._calls.discard)
         ending.callback(call.cancel)
@@ -104,7 +112,8 @@ class BulkDialer:
             return None
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
-                lane, _ = await handshake.connect(*self._place(node, port), ticket, credential, node_server_name(node))
+                host, port = self._place(node, port)
+                lane, greeting = await handshake.connect(host, port, ticket, credential, node_server_name(node))
         except (OSError, DwError) as error:
             _log.warning(
                 "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
@@ -114,6 +123,7 @@ class BulkDialer:
                 hint="set rpc.bulk_port on that node and open it in the firewall, or set rpc.bulk to off",
             )
             return None
+        (self.has_parts.add if greeting == HAS_PARTS else self.has_parts.discard)(node)
         ending.callback(lane.cut)
         call.add_done_callback(lambda _: lane.cut())
         if call.done():
@@ -144,7 +154,7 @@ class _BulkSocket:
             raise
 
 
-class _Stream:
+class LazyStream:
     """A carrier that connects when it is first used. `connect` notes on a stack what `cut` has to end."""
 
     def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:

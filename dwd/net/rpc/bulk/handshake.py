@@ -19,7 +19,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.net.http import tls
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk.checksums import Checksummed
-from dwd.net.rpc.bulk.tickets import SHOWN, TICKET_BYTES, TICKET_SECONDS
+from dwd.net.rpc.bulk.tickets import HAS_PARTS, SHOWN, TICKET_BYTES, TICKET_SECONDS
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime import tls_transport
@@ -58,7 +58,7 @@ async def read_ticket(connection: socket.socket) -> bytes:
 
 
 async def accept(
-    connection: socket.socket, credential: Credential | None, caller: bytes, greeting: bytes = b""
+    connection: socket.socket, credential: Credential | None, caller: bytes, *, has_parts: bool = False
 ) -> Opened[Buffer]:
     """Takes over a connection whose ticket was read. `caller` is a certificate in PEM. Raises OSError, DwError."""
     with ExitStack() as failed:
@@ -74,7 +74,7 @@ async def accept(
             presented = carrier.transport.get_extra_info("ssl_object")
             if presented is None or presented.getpeercert(True) != ssl.PEM_cert_to_DER_cert(caller.decode()):
                 raise PermissionDenied("bulk.bad_ticket", "the ticket was issued for another certificate")
-        await carrier.write(greeting)
+        await carrier.write(HAS_PARTS if has_parts else b"")
         _ = failed.pop_all()
     return carrier if credential else Checksummed(carrier)
 

@@ -18,7 +18,7 @@ import structlog
 from dwd.base.errors import DwError, Unavailable
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk import handshake
-from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_SECONDS, BulkMode, Tickets
+from dwd.net.rpc.bulk.tickets import OFFER, TICKET_SECONDS, BulkMode, Tickets, lanes_max
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.guard import certificate_of
 from dwd.net.rpc.server import cannot_listen
@@ -30,7 +30,7 @@ from dwd.runtime.tasks import Tasks
 if TYPE_CHECKING:
     from dwd.net.rpc.guard import Context
 
-HANDSHAKES_MAX = 32
+HANDSHAKES_MAX = 64
 PAUSE_SECONDS = 0.2
 """How long nothing is accepted after the system had no descriptor."""
 
@@ -50,7 +50,7 @@ class BulkListener:
         """Without a credential it uses no TLS. Raises InvalidArgument (cannot listen) and Unavailable (port taken)."""
         self.mode = BulkMode.CLEAR if credential is None else BulkMode.TLS
         self.credential = credential
-        self._tickets = Tickets(LANES_MAX)
+        self._tickets = Tickets(lanes_max())
         try:
             family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
             self._socket = socket.create_server(address, family=family, dualstack_ipv6=host == "::")
@@ -61,11 +61,15 @@ class BulkListener:
         self._tasks = Tasks("rpc.bulk", _failed)
         _ = self._tasks.spawn(self._accept(), name="accept")
 
-    async def serve(self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]]) -> None:
+    async def serve(
+        self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]], *, has_parts: bool = False
+    ) -> None:
         """Offer the caller a bulk socket and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
         async with self.admit(context) as connection:
             try:
-                carrier = await handshake.accept(connection, self.credential, certificate_of(context))
+                carrier = await handshake.accept(
+                    connection, self.credential, certificate_of(context), has_parts=has_parts
+                )
             except OSError as error:
                 _REFUSED.add(1)
                 raise Unavailable("bulk.handshake", f"the TLS handshake failed: {error}") from None

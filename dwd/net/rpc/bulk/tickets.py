@@ -6,6 +6,7 @@ offer      [port u16][ticket (32)], big-endian
 from __future__ import annotations
 
 import asyncio
+import resource
 import secrets
 import socket
 import struct
@@ -15,13 +16,22 @@ from enum import StrEnum
 
 from dwd.base.errors import Busy, PermissionDenied
 
-LANES_MAX = 128
-"""A process opens so many and serves so many. Each has a descriptor and buffers of at most 600 KiB."""
+LANES_MIN, LANES_MAX = 128, 1_024
+"""The bounds of `lanes_max`. Each bulk socket has a descriptor, and buffers of at most 600 KiB."""
 TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
 """How long a ticket is good."""
+PART = "dwd-part"
+"""The metadata with which a call asks for the process of one device."""
+HAS_PARTS = b"\1"
+"""The greeting of a node that has such processes."""
 OFFER = struct.Struct(f">H{TICKET_BYTES}s")
 SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
+
+
+def lanes_max(descriptors: int = 0) -> int:
+    """Returns how many bulk sockets a process opens, and how many it serves, under this limit or its present one."""
+    return min(LANES_MAX, max(LANES_MIN, (descriptors or resource.getrlimit(resource.RLIMIT_NOFILE)[0]) // 64))
 
 
 class BulkMode(StrEnum):

@@ -9,8 +9,8 @@ from dwd.api.s3.server import S3Server
 from dwd.base import wire
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import KIB
-from dwd.node.gateway_workers.calls import CALL_SECONDS, STALL_SECONDS, Handlers, IpcCall, Verb
 from dwd.node.gateway_workers.messages import Forwarded, Step, encode_head
+from dwd.node.processes.calls import CALL_SECONDS, STALL_SECONDS, Handlers, IpcCall, Verb
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics, tracing
 from dwd.runtime.observability.metrics import Audience

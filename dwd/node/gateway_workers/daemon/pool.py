@@ -19,14 +19,14 @@ from dwd.features.audit.recording.core.backlog import worker_crash_note
 from dwd.meta.core.control.state import Part
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.context import NodeContext
-from dwd.node.gateway_workers.build import build_on_disk
-from dwd.node.gateway_workers.calls import log_defect
 from dwd.node.gateway_workers.change_counters import ChangeCounters
 from dwd.node.gateway_workers.daemon.child import start_child
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
-from dwd.node.gateway_workers.daemon.worker_process import WorkerProcess
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.metadata import Metadata
+from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.calls import log_defect
+from dwd.node.processes.supervisor import WorkerProcess
 from dwd.runtime.observability import increments
 from dwd.runtime.tasks import Tasks
 

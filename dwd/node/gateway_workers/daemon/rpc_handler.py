@@ -14,12 +14,13 @@ from dwd.meta import codec
 from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.proposer import EXPIRED
 from dwd.net.middleware.chain import Middleware
-from dwd.node.gateway_workers.calls import Handlers, IpcCall, Verb
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
+from dwd.node.gateway_workers.local_socket import PassLocal
 from dwd.node.gateway_workers.messages import AGE, ROUND, DaemonState, WorkerReport
 from dwd.node.gateway_workers.requests import decode_finished
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.processes.calls import Handlers, IpcCall, Verb
 from dwd.runtime.tasks import Tasks
 
 
@@ -36,9 +37,10 @@ class WorkerRpcHandler:
         middleware: Middleware,
         *,
         await_first_check: Callable[[], Awaitable[None]],
+        pass_local: PassLocal | None = None,
     ) -> None:
         self._middleware, self._await_first_check = middleware, await_first_check
-        self.fragments = fragments
+        self.fragments, self.pass_local = fragments, pass_local
         self._network, self._store, self._server = network, store, server
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
 

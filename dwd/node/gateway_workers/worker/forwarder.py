@@ -16,9 +16,9 @@ from dwd.api.s3.telemetry import AccessRecord
 from dwd.base import wire
 from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.net.middleware.request import Request
-from dwd.node.gateway_workers.calls import IpcClient, Verb
 from dwd.node.gateway_workers.messages import Forwarded, Step, decode_head
 from dwd.node.gateway_workers.requests import is_suspect
+from dwd.node.processes.calls import IpcClient, Verb
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks

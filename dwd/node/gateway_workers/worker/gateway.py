@@ -26,7 +26,6 @@ from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.collector import tracing_to_collector
 from dwd.node.context import ProcessContext
-from dwd.node.gateway_workers.calls import CALL_SECONDS, Handlers, IpcCall, IpcClient, Verb
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.local_socket import LocalDialer
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
@@ -36,6 +35,7 @@ from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFresh
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.identity.keyring import KeyringSync
 from dwd.node.objects import block_store, open_objects
+from dwd.node.processes.calls import CALL_SECONDS, Handlers, IpcCall, IpcClient, Verb
 from dwd.node.serving.gateway_options import gateway_options
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
@@ -92,6 +92,8 @@ class Gateway:
         stack.push_async_callback(self._channels.close)
         hatch = stack.enter_context(socket.socket(fileno=self._config.hatch))
         dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, hatch)
+        if settings.blocks.device_processes:
+            dialer.has_parts.add(process.identity.node_id)
         remote = RemoteFragments(self._channels, process.clock, dialer)
         stack.push_async_callback(remote.close)
         router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(process.clock), remote)

@@ -19,9 +19,9 @@ from dwd.meta.core.query import Query
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus
 from dwd.meta.store.guest import GuestDatabases
-from dwd.node.gateway_workers.calls import IpcClient, Verb
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.messages import AGE, ROUND
+from dwd.node.processes.calls import IpcClient, Verb
 from dwd.raft.core.types import ZERO_INDEX
 from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus

@@ -20,10 +20,10 @@ from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.config.settings import Settings
 from dwd.node.context import ProcessContext
 from dwd.node.data_dir.paths import paths_of
-from dwd.node.gateway_workers.calls import IpcClient, answer_calls, log_defect
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.gateway_workers.worker.gateway import Gateway
-from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
+from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
+from dwd.node.processes.calls import IpcClient, answer_calls, log_defect
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
@@ -45,7 +45,7 @@ async def _serve(descriptor: int) -> None:
     heartbeats = await SocketCarrier.over(socket.socket(fileno=descriptor))
     config = WorkerConfig.model_validate_json(bytes(await heartbeats.read() or b""))
     settings = config.settings
-    prepare_process(settings)
+    prepare_process(options_of(settings))
     _ = structlog.contextvars.bind_contextvars(gateway_worker=config.number)
     process = _process_context(settings)
     async with AsyncExitStack() as stack:

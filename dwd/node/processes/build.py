@@ -3,10 +3,20 @@
 from __future__ import annotations
 
 import hashlib
+import sys
 from pathlib import Path
 
 import dwd
+from dwd.base.exits import Exit
 from dwd.base.version import VERSION
+from dwd.runtime.processes import die_with_parent
+
+
+def join_daemon(build: str) -> None:
+    """Ties this process to the daemon that started it, and exits if that is of another build."""
+    die_with_parent()
+    if build != build_on_disk():
+        sys.exit(Exit.CONFLICT)
 
 
 def build_on_disk() -> str:

@@ -1,4 +1,4 @@
-"""Keeps one gateway worker running: replaces a process that exits, stops responding or uses too much memory.
+"""Keeps one worker process running: replaces a process that exits, stops responding or uses too much memory.
 
 Timeouts count the daemon's own waits and not clock time, so pausing the daemon does not make a worker look hung.
 """
@@ -6,7 +6,7 @@ Timeouts count the daemon's own waits and not clock time, so pausing the daemon 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
 
 import structlog
@@ -16,8 +16,9 @@ from dwd.api.config import Gateway
 from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.units import format_bytes
-from dwd.node.gateway_workers.daemon.child import Child
+from dwd.node.processes.child import ChildProcess
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.processes import resident_bytes
@@ -42,24 +43,36 @@ _REPLACED = metrics.counter(
 _log = structlog.get_logger("dwd.node")
 
 
+@frozen
+class ProcessKind:
+    """How a process appears in the log, and the metric that counts its replacements."""
+
+    name: str
+    fields: Mapping[str, object]
+    replaced: metrics.Counter
+
+
 class WorkerProcess:
     """One worker across its restarts. `changed` is called whenever `state` changes."""
 
     def __init__(
         self,
         number: int,
-        start: Callable[[], AbstractAsyncContextManager[Child]],
+        start: Callable[[], AbstractAsyncContextManager[ChildProcess]],
         limits: Gateway,
         changed: Callable[[], None],
         *,
         clock: Clock,
         tasks: Tasks,
+        kind: ProcessKind | None = None,
     ) -> None:
+        """Without a `kind` it is a gateway worker."""
+        self._kind = kind or ProcessKind(name="gateway worker", fields={"gateway_worker": number}, replaced=_REPLACED)
         self._number, self._start, self._limits, self._changed = number, start, limits, changed
         self._clock, self._tasks = clock, tasks
-        self._child: Child | None = None
+        self._child: ChildProcess | None = None
         self._woken, self._stopping = asyncio.Event(), asyncio.Event()
-        self._last_end = ""
+        self.last_end = ""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self.on_crash: Callable[[int], None] = lambda _: None
@@ -75,9 +88,9 @@ class WorkerProcess:
                 return
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
-            self._last_end, self.replaced = reason, self.replaced + 1
-            _REPLACED.add(1)
-            _log.warning("replacing a gateway worker", gateway_worker=self._number, reason=reason, in_seconds=pause)
+            self.last_end, self.replaced = reason, self.replaced + 1
+            self._kind.replaced.add(1)
+            _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
             self._become(GatewayWorkerState.BACKING_OFF)
             await _wait(self._stopping, pause)
 
@@ -103,7 +116,7 @@ class WorkerProcess:
             resident_bytes=resident_bytes(child.pid) if child else 0,
             requests=child.active if child else 0,
             replaced=self.replaced,
-            last_end=self._last_end,
+            last_end=self.last_end,
         )
 
     async def _one_life(self) -> str:
@@ -119,7 +132,7 @@ class WorkerProcess:
         finally:
             self._child = None
 
-    async def _watch(self, child: Child) -> str:
+    async def _watch(self, child: ChildProcess) -> str:
         while True:
             self._woken.clear()
             if reason := await self._heartbeat(child):
@@ -133,7 +146,7 @@ class WorkerProcess:
             self._become(GatewayWorkerState.SERVING)
             await _wait(self._woken, HEARTBEAT_SECONDS)
 
-    async def _heartbeat(self, child: Child) -> str:
+    async def _heartbeat(self, child: ChildProcess) -> str:
         """Returns a reason unless the worker answers."""
         starting = self.state is GatewayWorkerState.STARTING
         patience = START_SECONDS if starting else self._limits.worker_silence_seconds
@@ -148,7 +161,7 @@ class WorkerProcess:
                 self._become(GatewayWorkerState.SILENT)
         return f"did not respond for {patience} s"
 
-    def _why_leave(self, child: Child) -> str:
+    def _why_leave(self, child: ChildProcess) -> str:
         if child.leaving or self._stopping.is_set():
             return "was asked to stop"
         if (held := resident_bytes(child.pid)) > self._limits.worker_bytes_max:

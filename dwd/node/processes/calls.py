@@ -1,4 +1,4 @@
-"""Calls between a daemon and one worker, as an exchange over a pair of Unix sockets that has no name.
+"""Calls between a daemon and one of its processes, as an exchange over a pair of Unix sockets that has no name.
 
     request    [verb u8][subject u64][seconds left f64][traced u8][payload], big-endian
     answer     [0][payload] or [1][an error, as dwd.base.wire has it]; in front of either may stand
@@ -49,7 +49,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class Verb(IntEnum):
-    """The daemon calls PULSE and DRAIN. Workers call the others."""
+    """The daemon calls PULSE and DRAIN. Gateway workers call the others, except METHOD (`methods.py`)."""
 
     PULSE = auto()
     DRAIN = auto()
@@ -63,6 +63,7 @@ class Verb(IntEnum):
     FEED = auto()
     BREAK_BODY = auto()
     DROP = auto()
+    METHOD = auto()
 
 
 _CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT})
@@ -146,7 +147,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 def log_defect(task: str, error: BaseException) -> None:
     """Logs a task that failed by a bug. Whoever waits for a task deals with its other errors."""
     if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
-        _log.error("a task between the daemon and a gateway worker failed", task=task, exc_info=error)
+        _log.error("a task between the daemon and one of its processes failed", task=task, exc_info=error)
 
 
 class _Rules:

@@ -1,0 +1,61 @@
+"""The devices that run in this process, with the workers that look after them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Executor
+from pathlib import Path
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import DeviceId, hex_id
+from dwd.blocks.devices.bad_fragments import BadFragments
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.device_facts import DeviceOptions
+from dwd.blocks.devices.marker import Marker
+from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.telemetry import watch_space
+from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker
+from dwd.runtime.files import Files
+from dwd.runtime.worker import Worker
+
+DEVICE_THREADS = 8
+"""The threads that serve each device."""
+_log = structlog.get_logger("dwd.node")
+
+
+class DeviceHost:
+    """Its owner runs `upkeep` and `scrub`, sets `scrub_days`, and calls `close`."""
+
+    def __init__(self, fragments: LocalFragments, files: Files, clock: Clock) -> None:
+        self._files, self._clock = files, clock
+        self.fragments, self.purges, self.findings = fragments, fragments.purges, BadFragments()
+        self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
+        self.scrub = ScrubWorker(local=fragments, findings=self.findings, period_days=self._period, clock=clock)
+        self.upkeep: tuple[Worker, ...] = (IndexWorker(fragments), CompactionWorker(fragments, self.findings.add))
+        self._unwatch = watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves})
+
+    async def open(self, path: Path, marker: Marker, options: DeviceOptions, pool: Executor) -> Device:
+        """Opens a device and serves it. Raises as `Device.open`."""
+        device = Device(
+            files=self._files, path=path, marker=marker, pool=pool, clock=self._clock, on_failed=_fail, options=options
+        )
+        await device.open()
+        self.fragments.add(device)
+        return device
+
+    async def close(self) -> None:
+        self._unwatch()
+        await self.fragments.close()
+
+    def _period(self) -> float:
+        return self.scrub_days()
+
+
+def _fail(device: DeviceId, error: DwError) -> None:
+    """Only logs. The announcer tells the control group."""
+    _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)

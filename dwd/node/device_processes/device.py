@@ -1,0 +1,208 @@
+"""Stands in the daemon for a device that runs in a process of its own, across the restarts of that process.
+
+Invariants: while no process answers for it, the device is FAILED; a device whose write or sync has failed is not
+opened by another process, until the daemon restarts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from typing import Any, TypeVar, TypeVarTuple
+
+from dwd.api.admin.gateway_workers import GatewayWorkerState
+from dwd.api.config import Gateway
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import hex_id
+from dwd.base.json_form import to_json
+from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceState, DeviceStats
+from dwd.node.device_processes.messages import NewStream, Pace, ProcessConfig, Report, Status
+from dwd.node.device_processes.server import DeviceServer
+from dwd.node.processes.calls import Handlers, IpcClient, answer_calls, log_defect
+from dwd.node.processes.child import ChildProcess, socket_pair, spawn
+from dwd.node.processes.methods import invoke
+from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
+from dwd.runtime.observability import increments, metrics
+from dwd.runtime.observability.increments import IncrementMerger
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+Ts = TypeVarTuple("Ts")
+R = TypeVar("R")
+
+_REPLACED = metrics.counter(
+    "dwd.devices.processes.replaced",
+    "Device processes that exited or were terminated",
+    "{process}",
+    needed_by=Audience.ON_CALL,
+)
+
+
+@frozen
+class ProcessSetup:
+    """What the processes of all devices share. `module` is what `python -m` runs, and `calls` what they may invoke."""
+
+    module: Sequence[str]
+    build: str
+    limits: Gateway
+    clock: Clock
+    tasks: Tasks
+    calls: Handlers
+    pace: Callable[[], Pace]
+    on_report: Callable[[DeviceProcess, Report], None]
+    on_restart: Callable[[], None]
+
+
+class _Child(ChildProcess):
+    def __init__(self, device: DeviceProcess, process: subprocess.Popen[bytes], line: IpcClient) -> None:
+        super().__init__(process, line, device.setup.clock, CLOSE_SECONDS)
+        self._device, self.metrics = device, IncrementMerger(device=hex_id(device.id))
+        self.streams: socket.socket
+        self.status = Status()
+
+    async def heartbeat(self) -> None:
+        report = await invoke(self.line, DeviceServer.heartbeat, self._device.setup.pace())
+        self.metrics.absorb(report.metrics)
+        self.leaving = report.leaving
+        self._device.note(self, report.status)
+        self._device.setup.on_report(self._device, report)
+
+
+class DeviceProcess:
+    """Offers the part of `Device` that opens, checks and closes it."""
+
+    def __init__(self, config: ProcessConfig, setup: ProcessSetup) -> None:
+        self.id, self.path, self.setup, self._config = config.marker.device, config.path, setup, config
+        self._child: _Child | None = None
+        self._poisoned = ""
+        self._stats: DeviceStats | None = None
+        self._settled = asyncio.Event()
+        kind = ProcessKind(name="device process", fields={"device": hex_id(self.id)}, replaced=_REPLACED)
+        self._supervisor = WorkerProcess(
+            0, self._start, setup.limits, self._changed, clock=setup.clock, tasks=setup.tasks, kind=kind
+        )
+        self._running = setup.tasks.spawn(self._supervisor.run(), name="supervisor")
+        self._running.add_done_callback(lambda _: self._settled.set())
+
+    @property
+    def status(self) -> Status:
+        """Is at most a heartbeat old."""
+        child, supervisor = self._child, self._supervisor
+        if child is not None and child.status.state is not DeviceState.CLOSED and self._responds:
+            return child.status
+        silent = supervisor.state is GatewayWorkerState.SILENT
+        fate = "does not respond" if silent else supervisor.last_end or "is not running"
+        return Status(state=DeviceState.FAILED, reason=self._poisoned or f"its process {fate}")
+
+    @property
+    def state(self) -> DeviceState:
+        return self.status.state
+
+    @property
+    def reason(self) -> str:
+        return self.status.reason
+
+    @property
+    def lost_places(self) -> int:
+        return self.status.lost_places
+
+    @property
+    def serves(self) -> bool:
+        return self.state in {DeviceState.OPEN, DeviceState.READ_ONLY}
+
+    async def open(self) -> None:
+        """Waits for the first process. Raises as `Device.open`, and Unavailable if that process does not start."""
+        _ = await self._settled.wait()
+        await self.reopen()
+
+    async def reopen(self) -> None:
+        await self.update(DeviceServer.open)
+
+    async def check(self) -> None:
+        with suppress(Unavailable):
+            await self.update(DeviceServer.check)
+
+    async def may_return(self) -> bool:
+        with suppress(DwError):
+            return not self._poisoned and await self.call(DeviceServer.may_return)
+        return False
+
+    async def stats(self, *, recount: bool) -> DeviceStats | None:
+        """Never raises. Without an answer it returns the last figures, if there are any."""
+        with suppress(DwError, TimeoutError):
+            async with asyncio.timeout(2 * STATS_SECONDS):
+                for found in await self.call(DeviceServer.stats, recount):
+                    self._stats = found
+                    return found
+        return self._stats and replace(self._stats, state=self.state, reason=self.reason, hung=self.serves)
+
+    async def close(self) -> None:
+        self._supervisor.stop()
+        _ = await asyncio.wait({self._running})
+
+    async def call(self, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
+        """Invokes a method of `DeviceServer`. Raises what that raises, and Unavailable."""
+        return await invoke(self._responding().line, method, *arguments)
+
+    async def update(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
+        """Does the same for a method that returns the new status."""
+        child = self._responding()
+        self.note(child, await invoke(child.line, method, *arguments))
+
+    def note(self, child: _Child, status: Status) -> None:
+        child.status = status
+        if status.poisoned:
+            self._poisoned = status.reason
+
+    def pass_on(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
+        """Gives the process a copy of the socket. Returns what ends with that process. Raises Unavailable."""
+        child = self._responding()
+        try:
+            _ = socket.send_fds(child.streams, [to_json(stream)], [connection.fileno()])
+        except OSError as error:
+            raise self._unavailable(f"takes no connection: {error.strerror}") from error
+        return child.gone
+
+    @property
+    def _responds(self) -> bool:
+        is_there = self._child is not None and not self._child.gone.done()
+        return is_there and self._supervisor.state is GatewayWorkerState.SERVING
+
+    def _responding(self) -> _Child:
+        if self._child is None or not self._responds:
+            raise self._unavailable(self._supervisor.last_end or "does not respond")
+        return self._child
+
+    def _unavailable(self, fate: str) -> Unavailable:
+        return Unavailable("blocks.device_process", f"the process of device {hex_id(self.id)} {fate}")
+
+    def _changed(self) -> None:
+        if self._supervisor.state is not GatewayWorkerState.STARTING:
+            self._settled.set()
+        if self._responds and self._supervisor.replaced:
+            self.setup.on_restart()
+
+    @asynccontextmanager
+    async def _start(self) -> AsyncIterator[_Child]:
+        setup = self.setup
+        async with AsyncExitStack() as stack:
+            tasks = await stack.enter_async_context(Tasks("device process", log_defect))
+            (heartbeats, its_heartbeats), (calls, its_calls) = await socket_pair(stack), await socket_pair(stack)
+            pair = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+            streams, its_streams = map(stack.enter_context, pair)
+            config = replace(self._config, calls=its_calls.fileno(), streams=its_streams.fileno())
+            await heartbeats.write(to_json(config))
+            with its_heartbeats, its_calls, its_streams:
+                process = spawn(stack, setup.module, setup.build, its_heartbeats.fileno(), config.calls, config.streams)
+            _ = tasks.spawn(answer_calls(calls, setup.calls, setup.clock, tasks), name="calls")
+            child = self._child = _Child(self, process, IpcClient(heartbeats, setup.clock, tasks))
+            child.streams = streams
+            stack.callback(child.metrics.close)
+            stack.callback(increments.before_export(self._supervisor.gather))
+            yield child

@@ -1,0 +1,129 @@
+"""Sends the daemon's own fragment requests, and those that came over gRPC, to the processes of its devices."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+
+from dwd.base.blocks import Owner
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId, Stamp, hex_id
+from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.pacing import Pacing
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.rpc.client import FragmentClient, Stream
+from dwd.net.rpc.bulk.dialer import LazyStream
+from dwd.net.rpc.bulk.local import local_stream
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.node.device_processes.device import DeviceProcess
+from dwd.node.device_processes.messages import NewStream
+from dwd.node.device_processes.server import DeviceServer
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+
+class ProcessFragments:
+    """Implements `DeviceService`."""
+
+    def __init__(self, node: NodeId, clock: Clock, tasks: Tasks) -> None:
+        self.pacing = Pacing(clock)
+        self.processes: dict[DeviceId, DeviceProcess] = {}
+        self._node, self._client = node, _Client(self.processes, clock, tasks)
+
+    def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
+        return self._client.put(self._node, fragment, deadline=deadline)
+
+    async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
+        async def outcome(fragment: PutFragment) -> DwError | None:
+            try:
+                await self.put(fragment, deadline=deadline)
+            except DwError as error:
+                return error
+            return None
+
+        return await asyncio.gather(*map(outcome, fragments))
+
+    def get(
+        self,
+        device: DeviceId,
+        key: FragmentKey,
+        *,
+        offset: int,
+        length: int,
+        deadline: float,
+        purpose: Purpose = Purpose.CLIENT,
+    ) -> Awaitable[Fetched]:
+        node = self._node
+        return self._client.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+
+    def cached(self, *_: object) -> None:
+        """Only the process can tell."""
+
+    async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
+        await self._client.delete(self._node, device, keys, deadline=deadline)
+
+    async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
+        await self._client.delete_copies(self._node, device, copies, deadline=deadline)
+
+    async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
+        await self._client.delete_leftovers(self._node, device, keys, deadline=deadline)
+
+    async def held(
+        self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
+    ) -> tuple[HeldFragment, ...]:
+        return await self._client.held(self._node, device, blocks, verify=verify, deadline=deadline)
+
+    async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
+        return await self._client.purge(self._node, device, order, buckets, deadline=deadline)
+
+    def writable(self) -> list[DeviceId]:
+        return [one.id for one in self.processes.values() if one.state is DeviceState.OPEN]
+
+    async def aged(
+        self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
+    ) -> list[tuple[CopyKey, Owner | None]]:
+        return await process_of(self.processes, device).call(DeviceServer.aged, after, limit, before)
+
+    async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
+        await process_of(self.processes, device).call(DeviceServer.raise_fence, epoch)
+
+    async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
+        found = await asyncio.gather(*(one.stats(recount=recount) for one in self.processes.values()))
+        return tuple(filter(None, found))
+
+
+def process_of(processes: Mapping[DeviceId, DeviceProcess], device: DeviceId) -> DeviceProcess:
+    """Raises Unavailable."""
+    if device not in processes:
+        raise Unavailable("blocks.device_not_here", f"device {hex_id(device)} is not on this node")
+    return processes[device]
+
+
+class _Client(FragmentClient):
+    def __init__(self, processes: Mapping[DeviceId, DeviceProcess], clock: Clock, tasks: Tasks) -> None:
+        super().__init__(clock)
+        self._processes, self._tasks = processes, tasks
+        self._streams: dict[tuple[DeviceId, int], Stream] = {}
+
+    def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
+        del node
+        process = process_of(self._processes, device)
+        if not process.serves:
+            raise Unavailable("blocks.device_failed", f"device {hex_id(device)} is out of service: {process.reason}")
+        stream = self._streams.get((device, number))
+        if stream is None or stream.ended:
+            stream = self._streams[device, number] = self._new_stream(partial(LazyStream, partial(_connect, process)))
+            _ = self._tasks.spawn(stream.run(self._tasks), name="stream")
+        return stream
+
+
+async def _connect(process: DeviceProcess, ending: ExitStack) -> Opened[Buffer]:
+    def pass_on(far: socket.socket) -> None:
+        _ = process.pass_on(far, NewStream())
+
+    return await local_stream(pass_on, ending)

@@ -1,0 +1,161 @@
+"""Offers what `DeviceHost` does, for devices that each run in a process of their own.
+
+The daemon still schedules their background work, one step at a time. So `dwctl worker` shows, paces and pauses it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import Executor
+from contextlib import suppress
+from pathlib import Path
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import DeviceId
+from dwd.blocks.devices.bad_fragments import BadFragments
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
+from dwd.blocks.devices.device_facts import DeviceOptions
+from dwd.blocks.devices.marker import Marker
+from dwd.blocks.devices.purges import Purges
+from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.devices.volume_workers import SHORT_SECONDS, CompactionWorker, IndexWorker
+from dwd.blocks.rpc.server import Context
+from dwd.net.rpc.bulk.listener import BulkListener
+from dwd.net.rpc.guard import certificate_of
+from dwd.node.context import NodeContext
+from dwd.node.device_processes.device import DeviceProcess, ProcessSetup
+from dwd.node.device_processes.fragments import ProcessFragments, process_of
+from dwd.node.device_processes.messages import NewStream, Pace, ProcessConfig, Report
+from dwd.node.device_processes.server import DeviceServer, ShardServer
+from dwd.node.interpreter import options_of
+from dwd.node.processes.calls import log_defect
+from dwd.node.processes.methods import handlers_of
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress, Worker
+
+
+class ProcessHost:
+    """`on_restart` is called when a new process waits to open its device."""
+
+    def __init__(self, node_context: NodeContext, build: str) -> None:
+        clock, self._tasks = node_context.clock, Tasks("device processes", log_defect)
+        self.fragments = ProcessFragments(node_context.identity.node_id, clock, self._tasks)
+        self.purges, self.findings = Purges(clock), BadFragments()
+        self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
+        self.on_restart: Callable[[], None] = lambda: None
+        self._processes, self._options = self.fragments.processes, options_of(node_context.settings)
+        self.scrub = _Scrub(self._processes, lambda: self._pace().scrub_days)
+        self.upkeep: tuple[Worker, ...] = tuple(
+            _Steps(one.name, self._processes) for one in (IndexWorker, CompactionWorker)
+        )
+        self._setup = ProcessSetup(
+            module=node_context.ports.device_module,
+            build=build,
+            limits=node_context.settings.gateway,
+            clock=clock,
+            tasks=self._tasks,
+            calls=handlers_of(ShardServer(self.purges, clock)),
+            pace=self._pace,
+            on_report=self._take,
+            on_restart=self._restarted,
+        )
+
+    async def open(self, path: Path, marker: Marker, options: DeviceOptions, _: Executor) -> DeviceProcess:
+        """Starts a process that opens the device. Raises as `DeviceProcess.open`."""
+        config = ProcessConfig(
+            options=self._options,
+            path=path,
+            marker=marker,
+            scratch=options.scratch,
+            volume_bytes=options.volume_bytes,
+            reserve_share=options.reserve_share,
+        )
+        process = DeviceProcess(config, self._setup)
+        try:
+            await process.open()
+        except BaseException:
+            await process.close()
+            raise
+        self._processes[process.id] = process
+        return process
+
+    async def close(self) -> None:
+        _ = await asyncio.gather(*(one.close() for one in self._processes.values()))
+        await self._tasks.close()
+
+    def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
+        """Has the process of the device serve a stream of a gateway worker. Raises Unavailable."""
+        _ = process_of(self._processes, device).pass_on(connection, NewStream())
+
+    async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
+        """Has it serve a bulk socket. The daemon keeps a copy of that, to shut it down when the call ends."""
+        process = process_of(self._processes, device)
+        async with bulk.admit(context) as connection:
+            gone = process.pass_on(connection, NewStream(caller=certificate_of(context), credential=bulk.credential))
+            try:
+                _ = await asyncio.wait({gone})
+            finally:
+                with suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+        raise Unavailable("blocks.device_process", "the process of the device has ended")
+
+    def _pace(self) -> Pace:
+        pacing = self.fragments.pacing
+        return Pace(repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, scrub_days=self.scrub_days())
+
+    def _take(self, process: DeviceProcess, report: Report) -> None:
+        self.fragments.pacing.reported[process.id] = report.status.repair_rate
+        for finding in report.findings:
+            self.findings.keep(finding)
+        if report.has_new_purge:
+            self.purges.on_order()
+
+    def _restarted(self) -> None:
+        self.on_restart()
+
+
+class _Steps:
+    """Runs one step of the worker of this name in each process."""
+
+    def __init__(self, name: str, processes: Mapping[DeviceId, DeviceProcess]) -> None:
+        self.name, self.idle_seconds, self._processes = name, SHORT_SECONDS, processes
+
+    async def work(self) -> Progress:
+        """Raises only after all steps have ended, so that none runs twice at once."""
+        calls = (one.call(DeviceServer.work, self.name) for one in self._serving())
+        steps = []
+        for outcome in await asyncio.gather(*calls, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+            steps.append(outcome)
+        self.idle_seconds = min((seconds for _, seconds in steps), default=SHORT_SECONDS)
+        return Progress.BUSY if any(progress is Progress.BUSY for progress, _ in steps) else Progress.IDLE
+
+    def _serving(self) -> Sequence[DeviceProcess]:
+        return [one for one in self._processes.values() if one.serves]
+
+
+class _Scrub(_Steps):
+    """Also implements `Scrubbing`."""
+
+    def __init__(self, processes: Mapping[DeviceId, DeviceProcess], period_days: Callable[[], float]) -> None:
+        super().__init__(ScrubWorker.name, processes)
+        self._period_days = period_days
+
+    @property
+    def period_days(self) -> float:
+        return self._period_days()
+
+    def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
+        return {one.id: scrub for one in self._processes.values() if (scrub := one.status.scrub)}
+
+    async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
+        for one in self._serving():
+            if one.id in devices:
+                await one.update(DeviceServer.order_scrub, order, full_speed)
+
+    async def drop_order(self, order: str) -> None:
+        for one in self._serving():
+            await one.update(DeviceServer.drop_scrub_order, order)

@@ -1,0 +1,71 @@
+"""What the daemon and the process of a device tell each other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from dwd.base.frozen import frozen
+from dwd.blocks.devices.bad_fragments import BadFragment
+from dwd.blocks.devices.core.scrub_schedule import ScrubState
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.devices.marker import Marker
+from dwd.net.pki.credentials import Credential
+from dwd.node.interpreter import ProcessOptions
+from dwd.runtime.observability.increments import Increments
+
+STREAM_BYTES_MAX = 65_536
+"""The size of a `NewStream` as JSON."""
+
+
+@frozen
+class ProcessConfig:
+    """The first frame that the process reads. `calls` and `streams` are descriptors that it has inherited."""
+
+    options: ProcessOptions
+    path: Path
+    marker: Marker
+    scratch: Path | None
+    volume_bytes: int
+    reserve_share: float
+    calls: int = -1
+    streams: int = -1
+
+
+@frozen
+class NewStream:
+    """Comes with a connected socket. That of a bulk socket has the `caller`'s certificate, and a local one has none."""
+
+    caller: bytes = b""
+    credential: Credential | None = None
+
+
+@frozen
+class Pace:
+    """The settings that a heartbeat carries."""
+
+    repair_ceiling: float
+    repair_fixed: float | None
+    scrub_days: float
+
+
+@frozen
+class Status:
+    """The fields of the `Device` in the process, its scrub with the rate of that, and the rate allowed to repair."""
+
+    state: DeviceState = DeviceState.CLOSED
+    reason: str = ""
+    lost_places: int = 0
+    poisoned: bool = False
+    scrub: tuple[ScrubState, float] | None = None
+    repair_rate: float = 0.0
+
+
+@frozen
+class Report:
+    """The reply to a heartbeat, with everything that the process has collected since the last one."""
+
+    status: Status
+    metrics: Increments
+    findings: list[BadFragment]
+    has_new_purge: bool
+    leaving: bool

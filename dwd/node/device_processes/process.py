@@ -1,0 +1,108 @@
+"""Runs the process of a device until its daemon disconnects."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
+from dataclasses import field
+
+import structlog
+import uvloop
+
+from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
+from dwd.base.ids import hex_id
+from dwd.base.json_form import from_json
+from dwd.blocks.devices.host import DEVICE_THREADS, DeviceHost
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.rpc.handler import FragmentHandler
+from dwd.net.rpc.bulk import handshake
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, ProcessConfig
+from dwd.node.device_processes.server import DeviceServer, ShardClient
+from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
+from dwd.node.processes.calls import IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.processes.methods import handlers_of
+from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.files import Buffer, Files
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.threads import put_threads_behind, started_pool
+from dwd.runtime.workers import WorkerRunner
+
+
+@frozen
+class ProcessPorts:
+    """The part of `dwd.node.ports.Ports` that a device needs."""
+
+    files: Files = field(default_factory=OsFiles)
+    vfs: str = ""
+    clock: Clock = field(default_factory=SystemClock)
+    fragments: Callable[[Clock], LocalFragments] = LocalFragments
+
+
+PortsOf = Callable[[ProcessConfig], AbstractAsyncContextManager[ProcessPorts]]
+
+
+def run_process(descriptor: int, ports_of: PortsOf = lambda _: nullcontext(ProcessPorts())) -> None:
+    """Reads the `ProcessConfig` from the socket, and serves until the socket is closed."""
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(_serve(descriptor, ports_of))
+
+
+async def _serve(descriptor: int, ports_of: PortsOf) -> None:
+    loop, heartbeats = asyncio.get_running_loop(), await SocketCarrier.over(socket.socket(fileno=descriptor))
+    config = from_json(ProcessConfig, bytes(await heartbeats.read() or b""))
+    prepare_process(config.options)
+    _ = structlog.contextvars.bind_contextvars(device=hex_id(config.marker.device))
+    async with AsyncExitStack() as stack:
+        ports = await stack.enter_async_context(ports_of(config))
+        tasks = await stack.enter_async_context(Tasks("device process", log_defect))
+        calls = await SocketCarrier.over(socket.socket(fileno=config.calls))
+        host = DeviceHost(ports.fragments(ports.clock), ports.files, ports.clock)
+        host.purges.shards = ShardClient(IpcClient(calls, ports.clock, tasks))
+        server = DeviceServer(host, config, ports.vfs, started_pool(DEVICE_THREADS, "dwd-device"))
+        streams = stack.enter_context(socket.socket(fileno=config.streams))
+        loop.add_reader(streams, _take_stream, streams, FragmentHandler(host.fragments, ports.clock), tasks)
+        stack.callback(loop.remove_reader, streams)
+        loop.add_signal_handler(signal.SIGTERM, setattr, server, "leaving", True)
+        WorkerRunner(tasks, ports.clock, SystemRng()).add(TrimWorker())
+        gc.freeze()
+        gc.set_threshold(*GC_THRESHOLDS)
+        put_threads_behind()
+
+        async def drain(_: IpcCall) -> bytes:
+            await host.close()
+            return b""
+
+        await answer_calls(heartbeats, {**handlers_of(server), Verb.DRAIN: drain}, ports.clock, tasks)
+
+
+def _take_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks) -> None:
+    message, descriptors, *_ = socket.recv_fds(streams, STREAM_BYTES_MAX, 1)
+    for descriptor in descriptors:
+        stream = from_json(NewStream, message)
+        _ = tasks.spawn(_serve_stream(socket.socket(fileno=descriptor), stream, handler), name="fragments")
+
+
+async def _serve_stream(connection: socket.socket, stream: NewStream, handler: FragmentHandler) -> None:
+    """Shuts the connection down at the end, because closing it would leave the daemon's copy open."""
+    carrier: Opened[Buffer]
+    with connection, suppress(OSError):
+        try:
+            if stream.caller:
+                carrier = await handshake.accept(connection.dup(), stream.credential, stream.caller, has_parts=True)
+            else:
+                carrier = await SocketCarrier.over(connection.dup())
+            try:
+                await handler.serve(carrier)
+            finally:
+                carrier.cut()
+        finally:
+            connection.shutdown(socket.SHUT_RDWR)

@@ -1,0 +1,135 @@
+"""The methods that the daemon invokes in the process of a device, and the one that this invokes in the daemon."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from concurrent.futures import Executor
+
+from dwd.base.blocks import Owner
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import BlockId, LayoutEpoch, Stamp
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.device_facts import DeviceOptions, DeviceStats
+from dwd.blocks.devices.fragments import CopyKey
+from dwd.blocks.devices.host import DeviceHost
+from dwd.blocks.devices.purges import Purges
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Status
+from dwd.node.processes.calls import CALL_SECONDS, IpcClient
+from dwd.node.processes.methods import invoke
+from dwd.runtime.observability.increments import IncrementTracker
+from dwd.runtime.worker import Progress
+
+FINDINGS_MAX = 1_000
+"""Limits the size of a heartbeat reply."""
+
+
+class DeviceServer:
+    """Each method does what its namesake does in `Device`, `LocalFragments` or `ScrubWorker`."""
+
+    def __init__(self, host: DeviceHost, config: ProcessConfig, vfs: str, pool: Executor) -> None:
+        self._host, self._config, self._vfs, self._pool = host, config, vfs, pool
+        self._id = config.marker.device
+        self._device: Device | None = None
+        self._metrics = IncrementTracker()
+        self._has_new_purge = self.leaving = False
+        host.purges.on_order = self._note_purge
+
+    async def heartbeat(self, pace: Pace) -> Report:
+        host = self._host
+        host.fragments.pacing.ceiling, host.fragments.pacing.fixed = pace.repair_ceiling, pace.repair_fixed
+        host.scrub_days = lambda: pace.scrub_days
+        host.findings.done(findings := host.findings.first(FINDINGS_MAX))
+        has_new_purge, self._has_new_purge = self._has_new_purge, False
+        return Report(
+            status=self._status(),
+            metrics=self._metrics.take(),
+            findings=findings,
+            has_new_purge=has_new_purge,
+            leaving=self.leaving,
+        )
+
+    async def open(self) -> Status:
+        """Reopens the device if this process has opened it before."""
+        config = self._config
+        if self._device is None:
+            options = DeviceOptions(
+                scratch=config.scratch,
+                vfs=self._vfs,
+                volume_bytes=config.volume_bytes,
+                reserve_share=config.reserve_share,
+            )
+            self._device = await self._host.open(config.path, config.marker, options, self._pool)
+        else:
+            await self._device.reopen()
+        return self._status()
+
+    async def check(self) -> Status:
+        if self._device is not None:
+            await self._device.check()
+        return self._status()
+
+    async def may_return(self) -> bool:
+        return self._device is None or await self._device.may_return()
+
+    async def stats(self, recount: bool) -> tuple[DeviceStats, ...]:
+        return await self._host.fragments.stats(recount=recount)
+
+    async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
+        return await self._host.fragments.aged(self._id, after, limit, before)
+
+    async def raise_fence(self, epoch: LayoutEpoch) -> None:
+        await self._host.fragments.raise_fence(self._id, epoch)
+
+    async def order_scrub(self, order: str, full_speed: bool) -> Status:
+        await self._host.scrub.order(order, {self._id}, full_speed=full_speed)
+        return self._status()
+
+    async def drop_scrub_order(self, order: str) -> Status:
+        await self._host.scrub.drop_order(order)
+        return self._status()
+
+    async def work(self, name: str) -> tuple[Progress, float]:
+        """Runs one step of a worker, and also returns its `idle_seconds`."""
+        worker = next(one for one in (*self._host.upkeep, self._host.scrub) if one.name == name)
+        return await worker.work(), worker.idle_seconds
+
+    def _note_purge(self) -> None:
+        self._has_new_purge = True
+
+    def _status(self) -> Status:
+        if (device := self._device) is None:
+            return Status()
+        return Status(
+            state=device.state,
+            reason=device.reason,
+            lost_places=device.lost_places,
+            poisoned=device.poisoned,
+            scrub=self._host.scrub.states().get(self._id),
+            repair_rate=self._host.fragments.pacing.rate_of(self._id),
+        )
+
+
+class ShardServer:
+    """Answers in the daemon which blocks the shards have."""
+
+    def __init__(self, purges: Purges, clock: Clock) -> None:
+        self._purges, self._clock = purges, clock
+
+    async def rows(self, blocks: Sequence[tuple[BlockId, Owner]]) -> list[BlockId]:
+        if self._purges.shards is None:
+            raise Unavailable("blocks.starting", "this node is still starting")
+        found = await self._purges.shards.rows(blocks, deadline=self._clock.monotonic() + CALL_SECONDS)
+        return [block for block, _ in blocks if block in found]
+
+
+class ShardClient:
+    """Implements `BlockRows` in the process of a device."""
+
+    def __init__(self, line: IpcClient) -> None:
+        self._line = line
+
+    async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> set[BlockId]:
+        del deadline  # the daemon sets its own
+        return set(await invoke(self._line, ShardServer.rows, blocks))

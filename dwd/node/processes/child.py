@@ -1,0 +1,88 @@
+"""The daemon's handle on one process that it has started."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+import subprocess
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, suppress
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.exits import Exit
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.node.processes.calls import IpcClient, Verb
+
+LAST_HEARTBEAT_SECONDS = 5.0
+EXIT_SECONDS = 2.0
+
+
+class ChildProcess(ABC):
+    """`active` counts its requests, and `leaving` says that it got SIGTERM, both as of the last heartbeat."""
+
+    def __init__(self, process: subprocess.Popen[bytes], line: IpcClient, clock: Clock, drain_seconds: float) -> None:
+        self._process, self._clock, self._drain_seconds = process, clock, drain_seconds
+        self.line, self.pid, self.gone = line, process.pid, line.over
+        self.active = 0
+        self.leaving = False
+
+    @abstractmethod
+    async def heartbeat(self) -> None:
+        """Sends the daemon's state and takes the report of the process. Raises Unavailable once that is gone."""
+
+    async def drain(self) -> None:
+        """Waits for the requests in progress, collects the last report, and lets the process exit."""
+        with suppress(DwError, TimeoutError):
+            async with asyncio.timeout(self._drain_seconds + LAST_HEARTBEAT_SECONDS):
+                _ = await self.line.call(Verb.DRAIN, deadline=self._clock.monotonic() + self._drain_seconds)
+                await self.heartbeat()
+            _ = self.gone.cancel()
+            _ = await _exit_code(self._process)
+
+    async def fate(self) -> str:
+        """Describes what happened to a process whose heartbeat failed."""
+        code = await _exit_code(self._process)
+        if code is None:
+            return "did not respond to a heartbeat"
+        if code == Exit.CONFLICT:
+            return "runs a different version than the daemon: restart the daemon to finish the upgrade"
+        return (
+            f"exited with code {code}" if code >= 0 else f"was terminated by signal {-code} ({signal.strsignal(-code)})"
+        )
+
+
+async def socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.socket]:
+    """Returns the daemon's end and that of the process."""
+    own, other = socket.socketpair()
+    stack.callback(other.close)
+    carrier = await SocketCarrier.over(own)
+    stack.callback(carrier.cut)
+    return carrier, other
+
+
+def spawn(stack: AsyncExitStack, module: Sequence[str], build: str, *descriptors: int) -> subprocess.Popen[bytes]:
+    """Runs `python -m MODULE BUILD DESCRIPTOR` with the first descriptor, and kills it when the stack unwinds.
+
+    It has to run on the main thread, because the kernel kills the process when the thread that started it ends.
+    """
+    process = subprocess.Popen(  # noqa: S603 - this interpreter, and no argument comes from outside
+        [sys.executable, "-P", "-m", *module, build, str(descriptors[0])],
+        stdin=subprocess.DEVNULL,
+        pass_fds=descriptors,
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
+        start_new_session=True,  # Ctrl-C is for the daemon, which drains its processes
+    )
+    stack.push_async_callback(_exit_code, process)
+    stack.callback(process.kill)
+    return process
+
+
+async def _exit_code(process: subprocess.Popen[bytes]) -> int | None:
+    with suppress(subprocess.TimeoutExpired):
+        return await asyncio.to_thread(process.wait, EXIT_SECONDS)
+    return None

@@ -1,0 +1,118 @@
+"""Nodes whose devices run in processes of their own, and what happens when these are hurt."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+import pytest
+
+from dwd.base.units import MIB
+from dwd.runtime.processes import is_zombie, lock_holder, resident_bytes
+from tests.integration.clients import Anywhere, content
+from tests.integration.harness import Cluster, until
+
+pytestmark = pytest.mark.integration
+SIZE = 5 * MIB
+
+
+class Store:
+    def __init__(self, root: Path, nodes: int, **settings: str) -> None:
+        self.cluster = Cluster(root, nodes)
+        self.cluster.env |= {"DWD_BLOCKS_DEVICE_PROCESSES": "true", "DWD_GATEWAY_WORKER_SILENCE_SECONDS": "6"}
+        self.cluster.env |= settings
+
+    def up(self) -> None:
+        self.client = Anywhere(self.cluster.up())
+        self.client.call(lambda s3: s3.create_bucket(Bucket="bkt"))
+
+    def devices(self) -> list[dict[str, Any]]:
+        return self.cluster.dwctl("device", "list").good().json["devices"]
+
+    def processes(self) -> list[int]:
+        return [lock_holder(Path(one["path"]) / "lock") or 0 for one in self.devices()]
+
+    def put(self, *keys: str) -> None:
+        for key in keys:
+            self.client.put("bkt", key, content(key, SIZE))
+
+    def check(self, *keys: str) -> None:
+        for key in keys:
+            assert self.client.get("bkt", key) == content(key, SIZE)
+
+    def metric(self, name: str, label: str = "") -> float:
+        lines = []
+        for node in self.cluster.document["nodes"]:
+            with urlopen(f"http://{node['admin']}/metrics", timeout=60) as answer:
+                lines += answer.read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(name) and label in line)
+
+    def wait_active(self) -> None:
+        until("all devices serve", lambda: {one["state"] for one in self.devices()} == {"active"})
+
+
+@pytest.fixture
+def store(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Store]:
+    made = Store(tmp_path, 3, **getattr(request, "param", {}))
+    try:
+        made.up()
+        yield made
+    finally:
+        made.cluster.down()
+
+
+@pytest.mark.slow
+def test_process_that_is_killed_in_the_middle_of_writes_loses_nothing(store: Store) -> None:
+    daemons, first = [node["pid"] for node in store.cluster.document["nodes"]], store.processes()
+    assert set(first).isdisjoint({0, *daemons})
+    keys = [f"k{number}" for number in range(12)]
+    with ThreadPoolExecutor(4) as pool:
+        writes = [pool.submit(store.put, key) for key in keys]
+        writes[0].result()
+        os.kill(first[0], signal.SIGKILL)
+        for write in writes:
+            write.result()
+    store.wait_active()
+    assert store.processes()[0] not in {0, first[0]}
+    assert store.processes()[1:] == first[1:]
+    assert store.metric("dwd_devices_processes_replaced_total") == 1
+    assert store.metric("dwd_devices_transferred_bytes_total", 'operation="write"') > len(keys) * SIZE
+    os.kill(first[1], signal.SIGKILL)
+    store.check(*keys)
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(
+    "store", [{}, {"DWD_RPC_BULK": "off"}, {"DWD_RPC_BULK": "clear"}, {"DWD_GATEWAY_WORKERS": "1"}], indirect=True
+)
+def test_objects_reach_the_processes_by_every_way_and_outlive_a_restart(store: Store) -> None:
+    store.put("a", "b", "c")
+    store.check("a", "b", "c")
+    first = store.processes()
+    store.cluster.dwctl("scrub", "start", "--full-speed", "--yes").good()
+    assert all(one["fragments"] and one["scrub"]["last_fragments"] for one in store.devices())
+    store.cluster.act("kill", "n1")
+    until("the process has died with its daemon", lambda: not resident_bytes(first[0]) or is_zombie(first[0]))
+    store.cluster.act("start", "n1")
+    store.wait_active()
+    store.cluster.act("kill", "n2")
+    store.check("a", "b", "c")
+
+
+@pytest.mark.campaign
+def test_process_that_is_stopped_is_a_failed_device_until_it_is_replaced(store: Store) -> None:
+    store.put("before")
+    first = store.processes()[0]
+    os.kill(first, signal.SIGSTOP)
+    until("the device has failed", lambda: "does not respond" in store.devices()[0]["reason"])
+    store.check("before")
+    until("the process is replaced", lambda: store.processes()[0] not in {0, first})
+    store.wait_active()
+    store.put("after")
+    store.check("before", "after")
+    assert {one["state"] for one in store.cluster.dwctl("node", "list").good().json["nodes"]} == {"up"}
