@@ -29,6 +29,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import cycle, islice
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -240,7 +241,8 @@ def measure_format(folder: Path, form: str, options: argparse.Namespace) -> Iter
         os.sync()
         for question, text in orders.QUESTIONS.items():
             peaks = [bench.worker_peak_mib(text) for bench in benches.values()]
-            rounds = [[bench.in_dwd(text) for bench in benches.values()] for _ in range(options.rounds)]
+            orders_of_turns = islice(cycle((1, -1)), options.rounds)
+            rounds = [[one.in_dwd(text) for one in [*benches.values()][::step]][::step] for step in orders_of_turns]
             if any(run.rows != rounds[0][0].rows for runs in rounds for run in runs):
                 sys.exit(f"the answers differ: {rounds}")
             yield f"{question:<22}{'seconds':>8}{'processor':>11}  peak of the worker in MiB"

@@ -22,8 +22,10 @@ if __name__ == "__main__":
 
     from dwd.features.sql.worker.preload import preload
     from dwd.features.sql.worker.template import Template
+    from dwd.runtime.allocator import give_memory_back
 
     preload()
+    give_memory_back()  # else the buffer of each range is paged in again
     os.environ.clear()
     control = socket.socket(fileno=int(sys.argv[2]))
     Template(control, Path(sys.argv[3]), isolated=isolated, low_priority=sys.argv[4] == "1").serve()
