@@ -1524,3 +1524,20 @@ select count(*) from (select distinct g / 7.0 * 100 - g from generate_series(1, 
 select count(*) from (select id + 1 / 3.0 - id v from t) x join (select b + 1 / 3.0 - b v from t where id = 1) y using (v) -- refused
 select * from (values (1 / 3.0 - 1)) x(v) natural join (select 1000 + id / 3.0 - 1001 v from t) y -- refused
 select * from (select id / 3.0 - 1 v from t) x natural join (select 1000 + id / 3.0 - 1001 v from t) y -- refused
+select o from t group by o having count(*) > any (select coalesce(avg(i), 0) from t group by o) order by 1
+select o from t group by o having sum(1) in (select avg(i) * 2 from t group by o) order by 1
+select o, count(*)::numeric / 5 * 100 in (select 40) from t group by o order by 1
+select id, n / sum(n) over () * 100 >= all (select n / sum(n) over () * 100 from t where n is not null) from t order by id
+select count(*) / 15.0 - 1 in (select 1000 + 1 / 3.0 - 1001) from t -- refused
+select id from t where id / 3.0 - 1 in (select 1000 + id / 3.0 - 1001 from t) -- refused
+select id from t where id / 3.0 in (select 1e10 + id / 3.0 - 1e10 from t) -- refused
+select id from t where 0.0000005 + id / 3.0 - id / 3.0 in (select 0.0000005) -- refused
+select id from t where i <> 0 and n / i * 100 in (select u.n / u.i * 100 from t u where u.i <> 0 and u.o = t.o) order by id
+select count(*) from (select id / 3.0 - 1 v from t) x join (select 1000 + id / 3.0 - 1001 w from t) y on v = w -- refused
+select count(*) from t join (select id / 3.0 + id / 1.5 w from t) y on t.id = y.w -- refused
+with a as (select g, g / 7.0 * 100 q from generate_series(1, 20000) g) select count(*) from a where q in (select q from a where g % 2 = 0) or q >= all (select q from a)
+with a as (select g % 2000 k, g / 7.0 * 100 q from generate_series(1, 20000) g) select count(*) from a where (k, q) in (select k, max(q) from a group by k)
+with a as (select g, g / 7.0 * 100 q from generate_series(1, 20000) g) select count(*) from a join a b on a.q = b.q
+with a as (select g, coalesce(g / 4.0, 0) q from generate_series(1, 20000) g) select count(*) from a, a b where a.q = b.q
+select sum(n / i) filter (where i <> 0), count(id / i) filter (where i <> 0), round(avg(n / i * 100) filter (where i <> 0), 3) from t
+select id, max(n / i) filter (where i <> 0) over (order by id) from t order by id

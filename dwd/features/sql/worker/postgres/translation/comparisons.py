@@ -7,6 +7,7 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.worker.postgres.translation.keys import joined_rows
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
 from dwd.features.sql.worker.postgres.translation.numerics import compared, may_be_inexact
 from dwd.features.sql.worker.syntax.expressions import (
@@ -32,6 +33,9 @@ def comparison(context: Context, node: Node) -> Node | None:
     origins = [context.scopes.definition(one) for one in given]
     changed = {}
     if any(may_be_inexact(context, one) for one in given):
+        is_exact = all(context.kind(one) not in {"float", "real"} for one in given)
+        if is_exact and context.is_filter() and context.place.clause != "having" and joined_rows(context, node):
+            return node | {"is_join": True}  # it stays a hash join, and its query gets a check
         return compared(context, node, given)
     if any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])

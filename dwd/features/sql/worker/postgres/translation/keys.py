@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
+from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import are_too_close, failing_if, may_be_inexact
-from dwd.features.sql.worker.syntax.expressions import column, connected, fill, mapped, operands, select
+from dwd.features.sql.worker.postgres.translation.numerics import are_too_close, bucket_of, failing_if, may_be_inexact
+from dwd.features.sql.worker.syntax.expressions import call, column, connected, fill, mapped, operands, select
 from dwd.features.sql.worker.syntax.scopes import (
     alias_of,
     first_select,
@@ -43,18 +44,55 @@ def attach(query: Node, check: Node) -> None:
 
 
 def checked_subquery(context: Context, node: Node) -> Node | None:
-    """Returns IN, ANY or ALL with a check, which compares the value with each row."""
+    """Returns IN, ANY or ALL with a check, which compares the value with the rows that are near it."""
     query, value = node["subquery"]["node"], node["child"]
     values = arguments(value) if function_name(value) == "row" else [value]
-    tests = [
-        are_too_close(one, _key(at))
-        for at, (one, items) in enumerate(zip(values, _columns(query), strict=False))
-        if _is_inexact(context, one, *items)
-    ]
-    if not tests:
+    table, tests = _table(query, len(values)), []
+    for at, (one, items) in enumerate(zip(values, _columns(query), strict=False)):
+        if _is_inexact(context, one, *items):
+            may_aggregate = one["class"] != "COLUMN_REF" and context.place.clause not in {"where_clause", "condition"}
+            tests.append((_near_any_in_list if may_aggregate else _near_any)(one, _key(at), table))
+    return failing_if(mapped(connected("OR", *tests), lambda _: None), node) if tests else None
+
+
+def _near_any(value: Node, key: Node, table: Node) -> Node:
+    buckets = call("unnest", call("list_value", bucket_of(key, -1), bucket_of(key, 1)))
+    rows = _table(select(key, buckets, from_table=table, modifiers=[{"type": "DISTINCT_MODIFIER"}]), 2)
+    is_near = fill("$1 = $2", bucket_of(value), _key(1))
+    return _exists(
+        select(_STAR, from_table=rows, where_clause=connected("AND", is_near, are_too_close(value, _key(0))))
+    )
+
+
+def _near_any_in_list(value: Node, key: Node, table: Node) -> Node:
+    """Compares all pairs. The value stays outside of the subquery, to which count(*) or a window would belong."""
+    keys = fill("(SELECT 1)") | {"subquery": {"node": select(fill("list(DISTINCT $1)", key), from_table=table)}}
+    sql: LiteralString = """list_transform([row($1, $2)], lambda "#both":
+        list_bool_or(list_transform("#both"[2], lambda "#other": $3)))[1]"""
+    return fill(sql, value, keys, are_too_close(fill('"#both"[1]'), fill('"#other"')))
+
+
+def joined_rows(context: Context, node: Node) -> Node | None:
+    """Returns both columns of an equality in a join as one, or None if it is no such equality."""
+    pair = list(operands(node))
+    if node["type"] != "COMPARE_EQUAL" or any(one["class"] != "COLUMN_REF" for one in pair):
         return None
-    check = select(_STAR, from_table=_table(query, len(values)), where_clause=connected("OR", *tests))
-    return failing_if(_exists(mapped(check, lambda _: None)), node)
+    first, second = tables = [_table_of(context, one) for one in pair]
+    if not first or not second or first is second or _has_constant(context, pair):
+        return None
+    return _all_rows(*(select(one, from_table=table) for one, table in zip(pair, tables, strict=True)))
+
+
+def _table_of(context: Context, use: Node) -> Node:
+    scope, (*qualifier, name) = context.scopes.of(use), map(fold, use["column_names"][-2:])
+    tables = (one for one in tables_of(scope.source) if qualifier in ([], [fold(alias_of(one))]))
+    return next((one for one in tables if name in map(fold, context.columns(scope, one))), {})
+
+
+def _has_constant(context: Context, uses: Sequence[Node]) -> bool:
+    """DuckDB would find a join on a constant formula empty while planning, and drop the check."""
+    formulas = (context.scopes.definition(one) for one in uses if may_be_inexact(context, one))
+    return not all(any("scope" in part for part in nodes(one)) for one in formulas)
 
 
 def _of_select(context: Context, query: Node) -> Iterator[Node]:
@@ -73,6 +111,13 @@ def _of_select(context: Context, query: Node) -> Iterator[Node]:
             by_value = groups | {"group_expressions": keys, "group_sets": [list(range(len(keys)))]}
             yield from _of_keys(context, by_value, [*group_keys(query), *arguments(one)])
     yield from _of_joins(context, query, query["from_table"])
+    yield from _of_equalities(context, query.get("where_clause"))
+
+
+def _of_equalities(context: Context, condition: Node | None) -> Iterator[Node]:
+    for one in _calls([condition] if condition else []):
+        if one.get("is_join") and (rows := joined_rows(context, one)):
+            yield _check(context, _table(rows, 1), [list(operands(one))])
 
 
 def _calls(expressions: Sequence[Node]) -> Iterator[Node]:
@@ -95,14 +140,14 @@ def _of_joins(context: Context, query: Node, join: Node) -> Iterator[Node]:
     sides, keys = (join["left"], join["right"]), join.get("using_columns", ())
     for side in sides:
         yield from _of_joins(context, query, side)
+    yield from _of_equalities(context, join.get("condition"))
     if join.get("ref_type") == "NATURAL":
         left, right = (set(map(fold, context.columns(context.scopes.of(query), side))) for side in sides)
         keys = sorted(left & right)
     for key in keys:
         uses = [column(*filter(None, (alias_of(one), key))) | {"scope": query["scope"]} for one in tables_of(join)]
-        if inexact := [context.scopes.definition(one) for one in uses if may_be_inexact(context, one)]:
-            if not all(any("scope" in part for part in nodes(one)) for one in inexact):
-                # DuckDB would find the join empty while planning, and drop the check.
+        if _is_inexact(context, *uses):
+            if _has_constant(context, uses):
                 raise unsupported("USING with a formula of constant quotients", "round it, or join with ON")
             rows = _all_rows(*(select(column(key), from_table=side) for side in sides))
             yield _check(context, _table(rows, 1), [uses])

@@ -78,7 +78,12 @@ def may_be_inexact(context: Context, node: Node) -> bool:
     if not context.may_have_numerics or context.kind(node) != "numeric":
         return False
     origins = (context.scopes.definition(one) for one in (node, *context.scopes.united(node)))
-    return not all(function_name(one) in {"/", "avg"} or is_whole(context, one) for one in origins)
+    return any(
+        any(may_be_inexact(context, each) for each in branches(one))
+        if branches(one)
+        else function_name(one) not in {"/", "avg"} and not is_whole(context, one)
+        for one in origins
+    )
 
 
 def computed(context: Context, name: str, *given: Node) -> Node:
@@ -148,6 +153,13 @@ def are_too_close(*pair: Node) -> Node:
         lambda *values: _are_close(values, list(map(_error_of_marked, values)), or_equal=False),
         *(cast(one, "DOUBLE") for one in pair),
     )
+
+
+def bucket_of(value: Node, side: int = 0) -> Node:
+    """Returns a key for a hash join. If two values are too close, that of one is on a side, -1 or 1, of the other."""
+    sql: LiteralString = f"""CASE WHEN $2 > greatest(abs($1), 1) * 1e-7::DOUBLE THEN {_UNDECIDED}::DOUBLE
+        ELSE round(asinh($1) * 1000000 + $3 / 4) END"""
+    return let(lambda one: fill(sql, one, _error_of_marked(one), constant(side)), cast(value, "DOUBLE"))
 
 
 def _is_tie(context: Context, *pair: Node) -> Node:

@@ -116,6 +116,7 @@ def _values(node: Node) -> list[Node]:
 
 
 def _call(context: Context, node: Node) -> Node | None:
+    aggregates.guard_argument(node)
     given = arguments(node)
     if any("name" in one for one in node.get("arguments", ())) or any(
         one["type"] == "OPERATOR_UNPACK" for one in given
