@@ -13,7 +13,8 @@ from dwd.base.units import GIB, KIB, MIB
 from dwd.base.validation.rules import Rule
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.config.sections import Section
-from dwd.runtime.config.values import Size, TextRules
+from dwd.runtime.config.values import Auto, Size, TextRules
+from dwd.runtime.resources import suitable_workers
 
 
 def _is_profile(name: str) -> bool:
@@ -134,12 +135,13 @@ class S3(Section):
 class Gateway(Section):
     """Worker processes that serve S3 alongside the daemon, for machines with many cores."""
 
-    workers: int = Field(
+    workers: Annotated[int, Auto(suitable_workers)] = Field(
         default=0,
         ge=0,
         le=64,
         description=(
-            "Number of worker processes. 0: the daemon serves S3 itself, which is best with up to two cores. The "
+            "Number of worker processes. 0: the daemon serves S3 itself, which is best with up to two cores. auto: one "
+            "for every two cores, from four cores on and as far as memory allows. The "
             "limits on S3 connections and concurrent requests are divided equally among workers."
         ),
     )

@@ -45,3 +45,7 @@ if not COMMAND_BYTES_MAX < PACKED_BLOCK_BYTES_MAX < MESSAGE_BYTES_MAX:
 def reserve_of(total: int) -> int:
     """Returns the bytes of the data disk that stay free for the Raft groups and their logs."""
     return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))
+
+
+PROCESS_BYTES = 512 * MIB
+"""What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""

@@ -8,43 +8,85 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable
-from functools import cache, partial
+from functools import cache
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any, cast
 
 import structlog
 
-from dwd.base.units import KIB
-
-BUFFER_BYTES = 16 * (16 * KIB + 64)
-"""Each connection has such a buffer of 16 TLS records for each direction. Only the used part takes up memory."""
-
-Protocol = TypeVar("Protocol", bound=asyncio.BaseProtocol)
 _log = structlog.get_logger("dwd.connections")
 
 
-async def accept(make: Callable[[], Protocol], sock: socket.socket, tls: ssl.SSLContext, **timeouts: float) -> None:
+async def accept(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.SSLContext, **timeouts: float) -> None:
     """Completes the server's handshake. `timeouts` are those of `connect_accepted_socket`. Raises OSError."""
-    _ = await _method("connect_accepted_socket")(make, sock, ssl=tls, **timeouts)
+    await _start("connect_accepted_socket", protocol, sock=sock, ssl=tls, **timeouts)
 
 
-async def connect(make: Callable[[], Protocol], sock: socket.socket, tls: ssl.SSLContext, name: str) -> Protocol:
+async def connect(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.SSLContext, name: str) -> None:
     """Completes the handshake with a server whose certificate has this name. Raises OSError."""
-    protocol: Protocol
-    _, protocol = await _method("create_connection")(make, sock=sock, ssl=tls, server_hostname=name)
-    return protocol
+    await _start("create_connection", protocol, sock=sock, ssl=tls, server_hostname=name)
 
 
 def is_fast() -> bool:
     return _library() is not None
 
 
-def _method(name: str) -> Any:
-    loop = asyncio.get_running_loop()
+async def _start(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) -> None:
+    loop, handshake = asyncio.get_running_loop(), _Handshake(protocol)
     if (library := _library()) is None:
-        return getattr(loop, name)
-    return partial(getattr(library, name), loop, ssl_incoming_bio_size=BUFFER_BYTES, ssl_outgoing_bio_size=BUFFER_BYTES)
+        _ = await getattr(loop, method)(lambda: protocol, **arguments)
+        return
+    try:
+        _ = await getattr(library, method)(loop, lambda: handshake, **arguments)
+    except BaseException:
+        if handshake.transport is not None:  # it would go on using the descriptor that the caller now closes
+            handshake.transport.abort()
+        raise
+
+
+class _Handshake(asyncio.Protocol):
+    """Stands in for a protocol until the connection is made."""
+
+    def __init__(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+        self.transport: asyncio.Transport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+        transport.set_protocol(self._protocol)
+        self._protocol.connection_made(cast("asyncio.Transport", _PausingLate(self.transport)))
+
+
+class _PausingLate:
+    """A transport that pauses only after it has delivered what it has received, which is at most 512 KiB.
+
+    Hazard: aiofastnet 1.2 would leave those bytes undecrypted after resuming, until the peer sends more.
+    """
+
+    def __init__(self, inner: asyncio.Transport) -> None:
+        self._inner, self._is_paused = inner, False
+        self.write, self.writelines, self.is_closing = inner.write, inner.writelines, inner.is_closing
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    def get_write_buffer_size(self) -> int:
+        """Also counts what is encrypted and not yet sent."""
+        return max(self._inner.get_write_buffer_size(), int(self.get_local_write_buffer_size()))
+
+    def pause_reading(self) -> None:
+        if not self._is_paused:
+            self._is_paused = True
+            _ = asyncio.get_running_loop().call_soon(self._pause)
+
+    def resume_reading(self) -> None:
+        self._is_paused = False
+        if not self.is_closing():
+            self._inner.resume_reading()
+
+    def _pause(self) -> None:
+        if self._is_paused and not self.is_closing():
+            self._inner.pause_reading()
 
 
 @cache

@@ -40,6 +40,7 @@ WIDTH_IN_FILES = 160
 class Round:
     """What one store did in one round of a case."""
 
+    requests: int
     rate: float
     cpu_ms: float
     p99_of_p50: float
@@ -66,6 +67,7 @@ def one_round(store: Store, case: Case, seconds: float, *, is_first: bool) -> Ro
         sys.exit(f"{store.name} failed in {case_name(case)}: {result.errors[0]}")
     done, (p50, _, p99) = len(result.latencies), percentiles_ms(result.latencies)
     return Round(
+        requests=done,
         rate=done / result.seconds,
         cpu_ms=(store.cpu_seconds() - before) / done * 1e3,
         p99_of_p50=p99 / p50,

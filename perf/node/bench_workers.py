@@ -1,140 +1,111 @@
-"""Measures what each process spends on a request with 0, 1 and 2 gateway workers, and projects to larger machines.
+"""Measures the serial share of a node, and projects from it to larger machines.
 
     python -m perf.node.bench_workers [--nodes 6] [--seconds 3]
 
-Only the first node has workers and clients. The projection is for a cluster whose nodes all have as many clients:
-each daemon then does for the others what they all did for the first. docs/design/gateway.md explains the model.
+A node can have many gateway workers and device processes, but only one daemon. The serial share is the part of all CPU
+time that the daemons' event loops take. Clients use TLS and are spread over all nodes, and idle time is taken off.
+docs/design/gateway.md explains the model.
 """
 
 from __future__ import annotations
 
 import argparse
-import heapq
 import os
-import random
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from rich.console import Console
 from rich.table import Table
 
-from perf.harness.cluster import TICKS_PER_SECOND, WITHOUT_NUMBER, Cluster, cpu_seconds, dwctl
+from perf.api.bench_minio import BUCKET, fill, one_round
+from perf.harness.aims import KIB, MIB, SIZES, Case, judged
+from perf.harness.cluster import TICKS_PER_SECOND, Cluster, families, resident_mib
+from perf.harness.report import case_name
 
-KINDS = tuple((verb, kib) for kib in (4, 64, 1_024) for verb in ("put", "get"))
-CORES = (4, 8, 16, 32, 64)
-BUCKET = "workers"
-CONCURRENCY = 32
-STORED = 64
-IDLE_SECONDS = 2.0
-CONNECTIONS_A_WORKER = 16
-SIMULATED_REQUESTS = 30_000
+CASES = tuple(Case(verb=verb, size=size, concurrency=32) for size in SIZES for verb in ("put", "get"))
+CORES = (8, 32, 64)
+IDLE_SECONDS = 8.0
+SERIAL_PERCENT_MAX = {4 * KIB: 25, MIB: 5, 16 * MIB: 5}
+DEVICE_MIB_MAX = 70
+ALONE = {"DWD_GATEWAY_WORKERS": "0", "DWD_BLOCKS_DEVICE_PROCESSES": "false"}
+SHARED = {"DWD_GATEWAY_WORKERS": "1", "DWD_BLOCKS_DEVICE_PROCESSES": "true"}
 
 
-@dataclass(frozen=True, slots=True)
-class Cost:
-    """Seconds of processor time for one request: in workers, in the loops of all daemons, in their other threads."""
+class Cost(NamedTuple):
+    """Seconds of CPU time in the daemons' event loops, and in all processes."""
 
-    workers: float
     loops: float
-    threads: float
+    total: float
+
+    def rate(self, cores: int) -> float:
+        """Returns the requests a second that one node could serve."""
+        return min(cores / self.total, 1 / self.loops)
 
 
-def simulate(cost: Cost, cores: int, daemons: int = 1) -> float:
-    """Returns the requests a second of one machine.
-
-    Each connection belongs to a worker by lot, as with SO_REUSEPORT. A request queues at its worker, at one daemon's
-    loop and at the other threads, for exponential times around its costs. Cores are dealt out by those costs.
-    """
-    lots, left = random.Random(cores), cores - daemons
-    workers = max(1, min(left - 1, round(left * cost.workers / (cost.workers + cost.threads))))
-    means = (cost.workers, cost.loops, cost.threads / (left - workers))
-    free_at = ([0.0] * workers, [0.0] * daemons, [0.0])
-    arrivals = sorted((0.0, 0, lots.randrange(workers)) for _ in range(workers * CONNECTIONS_A_WORKER))
-    done = 0
-    while done < SIMULATED_REQUESTS:
-        now, stage, worker = arrivals[0]
-        servers = free_at[stage]
-        at = lots.randrange(len(servers)) if stage else worker
-        servers[at] = max(now, servers[at]) + means[stage] * lots.expovariate(1)
-        heapq.heapreplace(arrivals, (servers[at], (stage + 1) % len(means), worker))
-        done += stage == len(means) - 1
-    return done / free_at[-1][0]
+def _used(cluster: Cluster) -> Cost:
+    loops = (Path(f"/proc/{pid}/task/{pid}/stat").read_text().rpartition(")")[2].split() for pid in cluster.pids)
+    return Cost(sum(int(fields[11]) + int(fields[12]) for fields in loops) / TICKS_PER_SECOND, cluster.cpu_seconds())
 
 
-def _used(daemons: list[int], workers: list[int]) -> list[float]:
-    """Returns seconds so far: of workers, of the first daemon, of all daemons, of their loops."""
-    loops = (Path(f"/proc/{pid}/task/{pid}/stat").read_text().rpartition(")")[2].split() for pid in daemons)
-    ticks = sum(int(fields[11]) + int(fields[12]) for fields in loops)
-    return [*(sum(map(cpu_seconds, pids)) for pids in (workers, daemons[:1], daemons)), ticks / TICKS_PER_SECOND]
+def _device_mib(cluster: Cluster) -> float:
+    members = [one for family in families(cluster.pids) for one in family]
+    devices = [one for one in members if b"device_processes" in Path(f"/proc/{one}/cmdline").read_bytes()]
+    return max((resident_mib(one)[0] for one in devices), default=0.0)
 
 
-def measure(cluster: Cluster, count: int, seconds: float, table: Table) -> dict[str, Cost]:
-    """Starts the first node anew with so many workers, and adds a row for each kind. Idle time is taken off."""
-    folder, costs = cluster.folder, {}
-    for verb in ("stop", "start"):
-        dwctl(folder, "dev", verb, "n1", "--dir", str(folder), environment={"DWD_GATEWAY_WORKERS": str(count)})
-    daemons = [int((folder / name / "dwd.pid").read_text()) for name in cluster.names]
-    workers = [one["pid"] for one in dwctl(folder, "worker", "gateways")["gateway_workers"]]
-    for kib in {kib for _, kib in KINDS}:
-        cluster.load(BUCKET, "put", kib << 10, concurrency=CONCURRENCY, seconds=60, count=STORED)
-    before = _used(daemons, workers)
+def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
+    """Returns the cost of one request of each kind."""
+    cluster.make_bucket(BUCKET)
+    fill(cluster, "warm", MIB, 48)
+    before, costs = _used(cluster), {}
     time.sleep(IDLE_SECONDS)
-    idle = [(now - then) / IDLE_SECONDS for now, then in zip(_used(daemons, workers), before, strict=True)]
-    for verb, kib in KINDS:
-        name, before, began = f"{verb} {kib} KiB", _used(daemons, workers), time.perf_counter()
-        result = cluster.load(
-            BUCKET, verb, kib << 10, concurrency=CONCURRENCY, seconds=seconds, count=WITHOUT_NUMBER, stored=STORED
-        )
-        if result.errors:
-            sys.exit(f"{name} with {count} workers: {result.errors[:3]}")
-        elapsed, done = time.perf_counter() - began, len(result.latencies)
-        own, first, every, loops = (
-            max(0.0, now - then - rest * elapsed) / done
-            for now, then, rest in zip(_used(daemons, workers), before, idle, strict=True)
-        )
-        costs[name] = Cost(own, loops, max(0.0, every - loops))
-        times = (own, first, every - first, loops, own + every)
-        table.add_row(name, str(count), f"{done / result.seconds:,.0f}", *(f"{one * 1e3:.2f}" for one in times))
-    table.add_section()
+    idle = [(now - then) / IDLE_SECONDS for now, then in zip(_used(cluster), before, strict=True)]
+    if resident := _device_mib(cluster):
+        print(f"an idle device process holds {judged(resident, most=DEVICE_MIB_MAX, digits=0)} MiB")
+    for case in CASES:
+        one_round(cluster, case, 1.0, is_first=True)
+        before, began = _used(cluster), time.perf_counter()
+        done = one_round(cluster, case, seconds, is_first=False).requests
+        elapsed, each = time.perf_counter() - began, zip(_used(cluster), before, idle, strict=True)
+        costs[case] = Cost(*(max(1 / TICKS_PER_SECOND, now - then - rest * elapsed) / done for now, then, rest in each))
     return costs
 
 
-def projection(alone: dict[str, Cost], shared: dict[str, Cost]) -> Table:
-    columns = (
-        "request",
-        "no workers",
-        *(f"{cores} cores" for cores in CORES),
-        "64, 16 daemons",
-        "workers a loop feeds",
-    )
-    table = Table(*columns, title="Simulated requests a second of one machine, with no limit of disks or network")
-    for name, cost in shared.items():
-        rates = (1 / alone[name].loops, *(simulate(cost, cores) for cores in CORES), simulate(cost, 64, daemons=16))
-        table.add_row(name, *(f"{rate:,.0f}" for rate in rates), f"{cost.workers / cost.loops:.1f}")
+def table_of(alone: dict[Case, Cost], shared: dict[Case, Cost]) -> Table:
+    heads = ("ms alone", "serial %", "ms with processes", "serial % (aim)", "a second alone")
+    table = Table("request", *heads, *(f"on {cores} cores" for cores in CORES), box=None)
+    table.caption = "The last four columns are a model of one node, with no limit of disks or network."
+    for case, cost in shared.items():
+        own, rates = alone[case], (alone[case].rate(max(CORES)), *map(cost.rate, CORES))
+        table.add_row(
+            case_name(case),
+            *(f"{own.total * 1e3:.1f}", f"{own.loops / own.total * 100:.0f}", f"{cost.total * 1e3:.1f}"),
+            judged(cost.loops / cost.total * 100, most=SERIAL_PERCENT_MAX.get(case.size), digits=0),
+            *(f"{rate:,.0f}" for rate in rates),
+        )
     return table
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=6)
-    parser.add_argument("--seconds", type=float, default=3.0, help="for each kind and number of workers")
-    options, console = parser.parse_args(), Console(width=120)
-    columns = ("request", "workers", "a second", "in workers", "their daemon", "other daemons", "daemons' loops", "all")
-    table = Table(*columns, title=f"Measured ms a request: {os.cpu_count()} cores, load {os.getloadavg()[0]:.2f}")
-    with tempfile.TemporaryDirectory(prefix="dwd-workers-") as scratch:
-        profile = "rs-4-2" if options.nodes >= 6 else "auto"
-        none = {"DWD_GATEWAY_WORKERS": "0"}
-        cluster = Cluster.up(Path(scratch) / "cluster", nodes=options.nodes, profile=profile, environment=none)
-        try:
-            dwctl(cluster.folder, "bucket", "create", BUCKET)
-            costs = [measure(cluster, count, options.seconds, table) for count in (0, 1, 2)]
-        finally:
-            console.print(table)
-            cluster.down()
-    console.print(projection(costs[0], costs[-1]))
+    parser.add_argument("--seconds", type=float, default=6.0, help="for each kind of request")
+    options, found = parser.parse_args(), []
+    print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.2f}")
+    for environment in (ALONE, SHARED):
+        with tempfile.TemporaryDirectory(prefix="dwd-workers-") as scratch:
+            profile = "rs-4-2" if options.nodes >= 6 else "auto"
+            cluster = Cluster.up(Path(scratch), nodes=options.nodes, profile=profile, environment=environment, tls=True)
+            try:
+                found.append(measure(cluster, options.seconds))
+            finally:
+                cluster.down()
+    table = table_of(*found)
+    Console(width=160).print(table)
+    sys.exit(1 if any("!" in str(cell) for cell in table.columns[4].cells) else 0)
 
 
 if __name__ == "__main__":

@@ -66,6 +66,11 @@ def store(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Store]:
         made.cluster.down()
 
 
+def tcp_sockets(process: int) -> int:
+    inodes = {f"socket:[{line.split()[9]}]" for line in Path(f"/proc/{process}/net/tcp").read_text().splitlines()[1:]}
+    return sum(os.path.realpath(one).rpartition("/")[2] in inodes for one in Path(f"/proc/{process}/fd").iterdir())
+
+
 @pytest.mark.slow
 def test_process_that_is_killed_in_the_middle_of_writes_loses_nothing(store: Store) -> None:
     daemons, first = [node["pid"] for node in store.cluster.document["nodes"]], store.processes()
@@ -93,7 +98,10 @@ def test_process_that_is_killed_in_the_middle_of_writes_loses_nothing(store: Sto
 def test_objects_reach_the_processes_by_every_way_and_outlive_a_restart(store: Store) -> None:
     store.put("a", "b", "c")
     store.check("a", "b", "c")
+    way = store.cluster.env.get("DWD_RPC_BULK", "tls").replace("off", "grpc")
+    assert store.metric("dwd_rpc_bulk_streams_total", f'way="{way}"') == store.metric("dwd_rpc_bulk_streams_total") > 0
     first = store.processes()
+    assert any(map(tcp_sockets, first)) == (way != "grpc")
     store.cluster.dwctl("scrub", "start", "--full-speed", "--yes").good()
     assert all(one["fragments"] and one["scrub"]["last_fragments"] for one in store.devices())
     store.cluster.act("kill", "n1")
@@ -116,3 +124,33 @@ def test_process_that_is_stopped_is_a_failed_device_until_it_is_replaced(store: 
     store.put("after")
     store.check("before", "after")
     assert {one["state"] for one in store.cluster.dwctl("node", "list").good().json["nodes"]} == {"up"}
+
+
+@pytest.mark.campaign
+def test_bulk_sockets_of_the_processes_end_with_their_calls(store: Store) -> None:
+    """A stopped node keeps its sockets open, but misses the pings of gRPC."""
+    store.put("a", "b")
+    processes, daemons = store.processes(), [node["pid"] for node in store.cluster.document["nodes"]]
+    assert tcp_sockets(processes[2])
+    try:
+        for daemon in daemons[:2]:
+            os.kill(daemon, signal.SIGSTOP)
+        until("the sockets have ended", lambda: not tcp_sockets(processes[2]))
+    finally:
+        for daemon in daemons[:2]:
+            os.kill(daemon, signal.SIGCONT)
+
+
+@pytest.mark.campaign
+def test_next_process_writes_nothing_where_the_disk_is_gone(store: Store) -> None:
+    store.put("a")
+    path, first = Path(store.devices()[0]["path"]), store.processes()[0]
+    away = path.rename(path.with_name("away"))
+    path.mkdir()
+    os.kill(first, signal.SIGKILL)
+    log = store.cluster.root / "n1" / "dwd.log"
+    until("the next process has tried", lambda: "blocks.device_missing" in log.read_text().partition("replacing a")[2])
+    assert not list(path.iterdir())
+    away.replace(path)
+    store.wait_active()
+    store.check("a")

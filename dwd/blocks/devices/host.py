@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
 from pathlib import Path
@@ -9,13 +10,13 @@ from pathlib import Path
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, StorageFailed
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions
-from dwd.blocks.devices.marker import Marker
+from dwd.blocks.devices.marker import Marker, read_marker
 from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
@@ -40,7 +41,13 @@ class DeviceHost:
         self._unwatch = watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves})
 
     async def open(self, path: Path, marker: Marker, options: DeviceOptions, pool: Executor) -> Device:
-        """Opens a device and serves it. Raises as `Device.open`."""
+        """Opens a device and serves it. Raises as `Device.open` and `read_marker`."""
+        # A process that replaces another may find the disk unmounted, or another one in its place.
+        if (
+            await asyncio.get_running_loop().run_in_executor(pool, read_marker, self._files, path, marker.cluster)
+            != marker
+        ):
+            raise StorageFailed("blocks.device_replaced", f"{path} now contains a different device")
         device = Device(
             files=self._files, path=path, marker=marker, pool=pool, clock=self._clock, on_failed=_fail, options=options
         )

@@ -2,7 +2,7 @@
 
 A sandbox may hide any of these files. What cannot be read is left out, and is no error.
 
-Source: proc(5), sysfs(5), and the kernel's admin-guide/cgroup-v2.
+Source: proc(5) and sysfs(5).
 """
 
 from __future__ import annotations
@@ -11,15 +11,12 @@ import os
 import platform
 import re
 import resource
-from collections.abc import Iterator
 from pathlib import Path
 
 from dwd.base.units import KIB
 from dwd.features.diagnosis.core.machine import Disk, Process
-from dwd.runtime import portable
+from dwd.runtime.resources import ROOT, cores, kernel_text, memory_bytes
 from dwd.runtime.system_errors import count_open
-
-ROOT = Path("/")
 
 
 def process(root: Path = ROOT) -> Process:
@@ -29,16 +26,15 @@ def process(root: Path = ROOT) -> Process:
         used = count_open()
     except OSError:
         used = limit
-    status = _text(root / "proc/self/status")
-    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    status = kernel_text(root / "proc/self/status")
     return Process(
         descriptors_limit=limit,
         descriptors_open=used,
-        memory_limit=min([physical, *_memory_limits(root)]),
+        memory_limit=memory_bytes(root),
         resident=_kibibytes(status, "VmRSS") * KIB,
         swapped=_kibibytes(status, "VmSwap") * KIB,
-        cores=min([float(portable.usable_cores()), *_quotas(root)]),
-        boot=_text(root / "proc/sys/kernel/random/boot_id"),
+        cores=cores(root),
+        boot=kernel_text(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )
 
@@ -50,12 +46,12 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
     block = (root / "sys/dev/block" / number).resolve()
     if (block / "partition").exists():
         block = block.parent
-    chosen = re.search(r"\[(.+)]", _text(block / "queue/scheduler"))
+    chosen = re.search(r"\[(.+)]", kernel_text(block / "queue/scheduler"))
     return Disk(
         path=str(path),
         name=block.name,
         file_system=_file_system(path.resolve(), root),
-        rotational={"0": False, "1": True}.get(_text(block / "queue/rotational")),
+        rotational={"0": False, "1": True}.get(kernel_text(block / "queue/rotational")),
         scheduler=chosen[1] if chosen else "",
         free=space.f_bavail * space.f_frsize,
         total=(space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
@@ -65,7 +61,7 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
 def _file_system(path: Path, root: Path) -> str:
     """Returns the type of the innermost mount above `path`. A later mount hides an earlier one."""
     depth, kind = -1, ""
-    for line in _text(root / "proc/self/mountinfo").splitlines():
+    for line in kernel_text(root / "proc/self/mountinfo").splitlines():
         mount, _, source = line.partition(" - ")
         point = Path(re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), mount.split()[4]))
         if path.is_relative_to(point) and len(point.parts) >= depth:
@@ -73,37 +69,6 @@ def _file_system(path: Path, root: Path) -> str:
     return kind
 
 
-def _memory_limits(root: Path) -> Iterator[int]:
-    for group in _control_groups(root, "memory"):
-        for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
-            if (text := _text(group / name)).isdigit():
-                yield int(text)
-
-
-def _quotas(root: Path) -> Iterator[float]:
-    for group in _control_groups(root, "cpu"):
-        earlier = f"{_text(group / 'cpu.cfs_quota_us')} {_text(group / 'cpu.cfs_period_us')}"
-        quota, _, period = (_text(group / "cpu.max") or earlier).partition(" ")
-        if quota.isdigit() and period.isdigit():
-            yield int(quota) / int(period)
-
-
-def _control_groups(root: Path, controller: str) -> Iterator[Path]:
-    """Yields the directories of this process's group and of those above it, in both versions of control groups."""
-    for line in _text(root / "proc/self/cgroup").splitlines():
-        _, controllers, name = line.split(":", 2)
-        if not controllers or controller in controllers.split(","):
-            inner = Path(name.lstrip("/"))
-            yield from (root / "sys/fs/cgroup" / controllers / part for part in (inner, *inner.parents))
-
-
 def _kibibytes(status: str, name: str) -> int:
     found = re.search(rf"^{name}:\s*(\d+) kB", status, re.MULTILINE)
     return int(found[1]) if found else 0
-
-
-def _text(path: Path) -> str:
-    try:
-        return path.read_text(errors="replace").strip()
-    except OSError:
-        return ""

@@ -184,7 +184,11 @@ class Listener:
                 _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
             else:
                 await tls_transport.accept(
-                    make, accepted, tls, ssl_handshake_timeout=HANDSHAKE_SECONDS, ssl_shutdown_timeout=SHUTDOWN_SECONDS
+                    make(),
+                    accepted,
+                    tls,
+                    ssl_handshake_timeout=HANDSHAKE_SECONDS,
+                    ssl_shutdown_timeout=SHUTDOWN_SECONDS,
                 )
         except (OSError, asyncio.CancelledError):  # the handshake failed, or its time was over: nobody is there
             place.leave()

@@ -62,7 +62,7 @@ class ProcessSetup:
 class _Child(ChildProcess):
     def __init__(self, device: DeviceProcess, process: subprocess.Popen[bytes], line: IpcClient) -> None:
         super().__init__(process, line, device.setup.clock, CLOSE_SECONDS)
-        self._device, self.metrics = device, IncrementMerger(device=hex_id(device.id))
+        self._device, self.metrics = device, IncrementMerger()
         self.streams: socket.socket
         self.status = Status()
 
@@ -159,6 +159,10 @@ class DeviceProcess:
         child.status = status
         if status.poisoned:
             self._poisoned = status.reason
+
+    def require_response(self) -> None:
+        """Raises Unavailable while no process responds."""
+        _ = self._responding()
 
     def pass_on(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
         """Gives the process a copy of the socket. Returns what ends with that process. Raises Unavailable."""

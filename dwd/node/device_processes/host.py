@@ -92,6 +92,7 @@ class ProcessHost:
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
         """Has it serve a bulk socket. The daemon keeps a copy of that, to shut it down when the call ends."""
         process = process_of(self._processes, device)
+        process.require_response()  # a refusal after the ticket would look like a firewall
         async with bulk.admit(context) as connection:
             gone = process.pass_on(connection, NewStream(caller=certificate_of(context), credential=bulk.credential))
             try:
@@ -103,7 +104,9 @@ class ProcessHost:
 
     def _pace(self) -> Pace:
         pacing = self.fragments.pacing
-        return Pace(repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, scrub_days=self.scrub_days())
+        return Pace(
+            repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, lag=pacing.lag(), scrub_days=self.scrub_days()
+        )
 
     def _take(self, process: DeviceProcess, report: Report) -> None:
         self.fragments.pacing.reported[process.id] = report.status.repair_rate

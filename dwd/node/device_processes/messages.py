@@ -41,10 +41,11 @@ class NewStream:
 
 @frozen
 class Pace:
-    """The settings that a heartbeat carries."""
+    """What a heartbeat carries. `lag` is that of the daemon's event loop."""
 
     repair_ceiling: float
     repair_fixed: float | None
+    lag: float
     scrub_days: float
 
 

@@ -38,13 +38,16 @@ class DeviceServer:
 
     async def heartbeat(self, pace: Pace) -> Report:
         host = self._host
-        host.fragments.pacing.ceiling, host.fragments.pacing.fixed = pace.repair_ceiling, pace.repair_fixed
+        pacing = host.fragments.pacing
+        pacing.ceiling, pacing.fixed, pacing.lag = pace.repair_ceiling, pace.repair_fixed, lambda: pace.lag
         host.scrub_days = lambda: pace.scrub_days
         host.findings.done(findings := host.findings.first(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
+        metrics = self._metrics.take()
+        metrics.gauges[:] = [one for one in metrics.gauges if "device" in one[0].labels]  # the rest describe a daemon
         return Report(
             status=self._status(),
-            metrics=self._metrics.take(),
+            metrics=metrics,
             findings=findings,
             has_new_purge=has_new_purge,
             leaving=self.leaving,

@@ -12,7 +12,8 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_valida
 from dwd.base import limits
 from dwd.base.balance import Strategy
 from dwd.base.units import GIB, KIB, MIB
-from dwd.runtime.config.values import Address, Label, Name, RegionProxy, Size, typed_value
+from dwd.runtime.config.values import Address, Auto, Label, Name, RegionProxy, Size, typed_value
+from dwd.runtime.resources import suitable_workers
 
 
 class Section(BaseModel):
@@ -297,11 +298,12 @@ class Raft(Section):
 class Blocks(Section):
     """Object data on the devices."""
 
-    device_processes: bool = Field(
+    device_processes: Annotated[bool, Auto(lambda: suitable_workers() > 0)] = Field(
         default=False,
         description=(
-            "Run each device in a process of its own, for machines with many cores. The limits of [gateway] on a "
-            "worker's memory and silence apply to these processes too."
+            "Run each device in a process of its own, for machines with many cores. auto: on machines where "
+            "[gateway] workers = auto starts any. The limits of [gateway] on a worker's "
+            "memory and silence apply to these processes too."
         ),
     )
     reserve_percent: float = Field(

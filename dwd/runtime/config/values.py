@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Callable
 from enum import Enum
 from typing import Annotated, Any, Self, get_args
 
@@ -86,12 +87,22 @@ class Address:
         return cls.parse(value)
 
 
+@frozen(kw_only=False)
+class Auto:
+    """Annotates a key that also accepts "auto", with the function that chooses its value then."""
+
+    choose: Callable[[], object]
+
+
 def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
     """Reads a text as its key's type wants: a boolean, a choice, or a number in the unit that the key's name has."""
     if not isinstance(value, str):
         return value
     name = info.field_name or ""
     annotation = cls.model_fields[name].annotation
+    for one in cls.model_fields[name].metadata:
+        if isinstance(one, Auto) and value.lower() == "auto":
+            return one.choose()
     for kind in (annotation, *get_args(annotation)):
         if kind is bool:
             return spelled_as(value, ("true", "false"))

@@ -76,7 +76,7 @@ class BulkDialer:
             _OPENED.add(1, way=self._mode.value)
             return opened
         ending.close()
-        self.has_parts.discard(node)
+        self.has_parts.discard(node)  # gRPC carries fewer streams better; a later bulk socket tells again
         call = self._call(node, otherwise)
         ending.callback(call.cancel)
         if retire is not None and self._mode is not BulkMode.OFF:

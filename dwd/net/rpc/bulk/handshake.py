@@ -24,6 +24,15 @@ from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime import tls_transport
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+REFUSED = metrics.counter(
+    "dwd.rpc.bulk.refused",
+    "Connections to the bulk port without a valid ticket or certificate",
+    "{connection}",
+    needed_by=Audience.AUDITORS,
+)
 
 
 async def connect(
@@ -40,7 +49,8 @@ async def connect(
         if credential is None:
             carrier = await SocketCarrier.over(connection)
         else:
-            carrier = await tls_transport.connect(SocketCarrier, connection, _client_context(credential), name)
+            carrier = SocketCarrier()
+            await tls_transport.connect(carrier, connection, _client_context(credential), name)
         failed.callback(carrier.cut)
         greeting = bytes(await carrier.read() or b"")
         _ = failed.pop_all()
@@ -62,13 +72,14 @@ async def accept(
 ) -> Opened[Buffer]:
     """Takes over a connection whose ticket was read. `caller` is a certificate in PEM. Raises OSError, DwError."""
     with ExitStack() as failed:
+        failed.callback(REFUSED.add, 1)
         own = failed.enter_context(socket.socket(fileno=connection.detach()))
         own.setblocking(False)
         if credential is None:
             carrier = await SocketCarrier.over(own)
         else:
             carrier, context = SocketCarrier(), _server_context(credential)
-            await tls_transport.accept(lambda: carrier, own, context, ssl_handshake_timeout=TICKET_SECONDS)
+            await tls_transport.accept(carrier, own, context, ssl_handshake_timeout=TICKET_SECONDS)
         failed.callback(carrier.cut)
         if credential is not None:
             presented = carrier.transport.get_extra_info("ssl_object")

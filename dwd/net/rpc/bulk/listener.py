@@ -23,8 +23,6 @@ from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.guard import certificate_of
 from dwd.net.rpc.server import cannot_listen
 from dwd.runtime.files import Buffer
-from dwd.runtime.observability import metrics
-from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -34,12 +32,6 @@ HANDSHAKES_MAX = 64
 PAUSE_SECONDS = 0.2
 """How long nothing is accepted after the system had no descriptor."""
 
-_REFUSED = metrics.counter(
-    "dwd.rpc.bulk.refused",
-    "Connections to the bulk port without a valid ticket",
-    "{connection}",
-    needed_by=Audience.AUDITORS,
-)
 _log = structlog.get_logger("dwd.rpc")
 
 
@@ -71,7 +63,6 @@ class BulkListener:
                     connection, self.credential, certificate_of(context), has_parts=has_parts
                 )
             except OSError as error:
-                _REFUSED.add(1)
                 raise Unavailable("bulk.handshake", f"the TLS handshake failed: {error}") from None
             try:
                 await serve(carrier)
@@ -112,7 +103,7 @@ class BulkListener:
             if self._tickets.outstanding and len(self._tasks) <= HANDSHAKES_MAX:
                 _ = self._tasks.spawn(self._admit(connection, address[0]), name="admit")
             else:
-                _REFUSED.add(1)
+                handshake.REFUSED.add(1)
                 connection.close()
 
     async def _admit(self, connection: socket.socket, host: str) -> None:
@@ -124,7 +115,7 @@ class BulkListener:
                 self._tickets.redeem(ticket, host.removeprefix("::ffff:"), connection)
                 _ = unless_admitted.pop_all()
         except (OSError, DwError) as error:
-            _REFUSED.add(1)
+            handshake.REFUSED.add(1)
             _log.debug("a connection to the bulk port was refused", error=str(error))
 
 

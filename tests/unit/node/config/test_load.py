@@ -254,3 +254,11 @@ def test_refusal_names_field_rule_and_what_is_allowed(write, text, field, rule, 
     told = caught.value.fields
     assert (told["field"], told["rule"]) == (field, rule)
     assert allowed in str(told["allowed"])
+
+
+@pytest.mark.parametrize(("cores", "gib", "workers"), [(2, 64, 0), (4, 64, 2), (8, 3, 3), (8, 1, 0), (64, 512, 16)])
+def test_auto_starts_processes_as_far_as_cores_and_memory_allow(monkeypatch, write, cores, gib, workers) -> None:
+    monkeypatch.setattr("dwd.runtime.resources.cores", lambda _: cores)
+    monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda _: gib << 30)
+    settings = load(write('[gateway]\nworkers = "Auto"\n'), {"DWD_BLOCKS_DEVICE_PROCESSES": "auto"})
+    assert (settings.gateway.workers, settings.blocks.device_processes) == (workers, workers > 0)

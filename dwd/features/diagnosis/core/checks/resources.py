@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from dwd.base.limits import PROCESS_BYTES
 from dwd.base.units import MIB, counted, format_bytes
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 
 NEARLY_ALL = 0.9
-PROCESS_BYTES = 512 * MIB
-"""What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 SWAPPED_BYTES_MAX = 32 * MIB
 DESCRIPTORS_USUAL = 65_536
 """The limit in deploy/systemd/dwd.service."""

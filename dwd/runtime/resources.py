@@ -1,0 +1,66 @@
+"""The cores and the memory that this process may use, within the limits of its control groups.
+
+`root` is where /proc and /sys are found. Source: the kernel's admin-guide/cgroup-v2.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from dwd.base.limits import PROCESS_BYTES
+from dwd.runtime import portable
+
+ROOT = Path("/")
+CORES_MIN = 4
+"""On fewer cores, further processes cost more than they gain."""
+WORKERS_MAX = 16
+"""The daemon's event loop cannot keep more of them busy."""
+
+
+def cores(root: Path = ROOT) -> float:
+    return min([float(portable.usable_cores()), *_quotas(root)])
+
+
+def memory_bytes(root: Path = ROOT) -> int:
+    return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_memory_limits(root)])
+
+
+def suitable_workers(root: Path = ROOT) -> int:
+    """Returns a number of gateway workers that leaves half of the cores and of the memory to the rest of the node."""
+    usable = int(cores(root))
+    count = min(usable // 2, memory_bytes(root) // 2 // PROCESS_BYTES, WORKERS_MAX)
+    return count if usable >= CORES_MIN and count > 1 else 0
+
+
+def kernel_text(path: Path) -> str:
+    """Returns a file of /proc or /sys. It is empty if a sandbox hides it."""
+    try:
+        return path.read_text(errors="replace").strip()
+    except OSError:
+        return ""
+
+
+def _memory_limits(root: Path) -> Iterator[int]:
+    for group in _control_groups(root, "memory"):
+        for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
+            if (text := kernel_text(group / name)).isdigit():
+                yield int(text)
+
+
+def _quotas(root: Path) -> Iterator[float]:
+    for group in _control_groups(root, "cpu"):
+        earlier = f"{kernel_text(group / 'cpu.cfs_quota_us')} {kernel_text(group / 'cpu.cfs_period_us')}"
+        quota, _, period = (kernel_text(group / "cpu.max") or earlier).partition(" ")
+        if quota.isdigit() and period.isdigit():
+            yield int(quota) / int(period)
+
+
+def _control_groups(root: Path, controller: str) -> Iterator[Path]:
+    """Yields the directories of this process's group and of those above it, in both versions of control groups."""
+    for line in kernel_text(root / "proc/self/cgroup").splitlines():
+        _, controllers, name = line.split(":", 2)
+        if not controllers or controller in controllers.split(","):
+            inner = Path(name.lstrip("/"))
+            yield from (root / "sys/fs/cgroup" / controllers / part for part in (inner, *inner.parents))
