@@ -25,7 +25,10 @@ from perf.harness.aims import CROWD, KIB, MIB, SIZES, Case, judged, of_minio
 from perf.harness.cluster import Cluster, Store
 from perf.harness.percentiles import percentiles_ms
 from perf.harness.report import case_name
+from perf.peers.ceph import Ceph
 from perf.peers.minio import MinIO, enter_namespace
+from perf.peers.s3_server import Peer
+from perf.peers.seaweedfs import SeaweedFS, find_weed
 
 BUCKET = "yardstick"
 PUT_BYTES_MAX = 512 * MIB
@@ -41,6 +44,9 @@ class Round:
     """What one store did in one round of a case."""
 
     requests: int
+    seconds: float
+    client_seconds: float
+    """The CPU time of the client."""
     rate: float
     cpu_ms: float
     p99_of_p50: float
@@ -68,6 +74,8 @@ def one_round(store: Store, case: Case, seconds: float, *, is_first: bool) -> Ro
     done, (p50, _, p99) = len(result.latencies), percentiles_ms(result.latencies)
     return Round(
         requests=done,
+        seconds=result.seconds,
+        client_seconds=result.cpu,
         rate=done / result.seconds,
         cpu_ms=(store.cpu_seconds() - before) / done * 1e3,
         p99_of_p50=p99 / p50,
@@ -102,18 +110,23 @@ def row(case: Case, found: dict[Store, list[Round]], costs: unit_costs.UnitCosts
     ]
 
 
-def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None) -> list[Store]:
-    """Returns this tree's cluster, MinIO, and the other tree's cluster if there is one."""
+def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None, further: Sequence[str]) -> list[Store]:
+    """Returns this tree's cluster, MinIO, the further peers, and the other tree's cluster if there is one."""
     ours = Cluster.up(scratch / "dwd", tls=True)
     ending.callback(ours.down)
-    minio = MinIO(scratch / "minio")
-    ending.callback(minio.down)
-    minio.up()
+    peers: list[Peer] = [MinIO(scratch / "minio")]
+    if "seaweedfs" in further:
+        peers.append(SeaweedFS(find_weed(None) or sys.exit("`weed` is not on PATH"), scratch / "seaweedfs"))
+    if "ceph" in further:
+        peers.append(Ceph(scratch / "ceph"))
+    for peer in peers:
+        ending.callback(peer.down)
+        peer.up()
     if against is None:
-        return [ours, minio]
+        return [ours, *peers]
     other = Cluster.up(scratch / "against", root=against.resolve(), tls=True)
     ending.callback(other.down)
-    return [ours, minio, other]
+    return [ours, *peers, other]
 
 
 def main() -> None:
@@ -124,6 +137,7 @@ def main() -> None:
     parser.add_argument("--concurrencies", type=int, nargs="+", default=(1, 16, CROWD), help="requests at once")
     parser.add_argument("--verbs", nargs="+", choices=("put", "get", "delete"), default=("put", "get", "delete"))
     parser.add_argument("--against", type=Path, help="another tree of this project, measured as a third store")
+    parser.add_argument("--peers", nargs="+", choices=("seaweedfs", "ceph"), default=(), help="further columns")
     options = parser.parse_args()
     if not MinIO.installed():
         print("MinIO was not measured: install conda-forge's minio-server, and put it on PATH")
@@ -135,7 +149,7 @@ def main() -> None:
     console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch, contextlib.ExitStack() as ending:
         costs = unit_costs.measure(Path(scratch))
-        stores = start(ending, Path(scratch), options.against)
+        stores = start(ending, Path(scratch), options.against, options.peers)
         for store in stores:
             store.make_bucket(BUCKET)
             fill(store, "warm", MIB, 48)

@@ -4,7 +4,8 @@ Part of `make perf`. Its own cluster of six nodes, rs-4-2, so that each block ha
 node is stopped, its device directories are emptied, and it is started again. Measured until `dwctl heal status` says
 that all is fully redundant. The rate is of fragments written, from the start of the first repair in the nodes' ledgers
 to the end of the last. There are three rounds: small blocks, large blocks, and large blocks beside clients that read
-and write through the other nodes. `--quick` takes under three minutes.
+and write through the other nodes. If `minio` is on PATH, it heals the same large objects. `--quick` takes about three
+minutes.
 """
 
 from __future__ import annotations
@@ -36,9 +37,11 @@ from dwctl.dev.processes import live_pid
 from dwctl.session import connected
 from dwd.base.errors import DwError
 from dwd.blocks.healing.repair_log import RepairLogWorker
+from perf.api import bench_minio
 from perf.harness import disk, s3_load
-from perf.harness.aims import REBUILD_OF_DISK, REBUILD_P99_MAX
+from perf.harness.aims import REBUILD_OF_DISK, REBUILD_OF_MINIO, REBUILD_P99_MAX, judged
 from perf.harness.cluster import Cluster, cpu_seconds, dwctl
+from perf.peers.minio import MinIO, enter_namespace
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -260,6 +263,17 @@ def repairs(ledgers: Sequence[Path], since: float) -> list[Any]:
     return found
 
 
+def minio_mb_s(folder: Path, size: int, count: int) -> float:
+    minio = MinIO(folder)
+    try:
+        minio.up()
+        minio.make_bucket(bench_minio.BUCKET)
+        bench_minio.fill(minio, "large", size, count)
+        return minio.heal_last_drive(bench_minio.BUCKET, REBUILD_SECONDS_MAX) / 1e6
+    finally:
+        minio.down()
+
+
 def is_whole(found: heal_pb2.HealStatusReply, *, clients: bool) -> bool:
     """Beside clients some new block is always on loan for a moment: then only what can be done now counts."""
     degraded = found.degraded and not clients
@@ -306,6 +320,8 @@ def main(arguments: Iterable[str] | None = None) -> None:
     if parser.parse_args(given).quick:
         parser.set_defaults(**QUICK)
     options = parser.parse_args(given)
+    if MinIO.installed():
+        enter_namespace()
     console = Console()
     if not console.is_terminal:
         console = Console(width=WIDTH_IN_FILES)
@@ -332,6 +348,11 @@ def main(arguments: Iterable[str] | None = None) -> None:
         beside = [turn for at, turn in turns.items() if busy.first <= at <= busy.last]
         during = {verb: [seconds for turn in beside for seconds in turn[verb]] for verb in VERBS}
         show(console, write_mb_s, small, idle, busy, Waits(before=before, during=during))
+        if MinIO.installed():
+            cluster.down()
+            theirs = minio_mb_s(scratch / "minio", options.size, options.mib * MIB // options.size)
+            ratio = judged(idle.mb_s / theirs, least=REBUILD_OF_MINIO)
+            console.print(f"MinIO heals the large objects at {theirs:.0f} MB/s; dwd over MinIO: {ratio}")
         console.print(f"load average {os.getloadavg()[0]:.1f}")
 
 

@@ -83,6 +83,7 @@ IDLE_PERCENT_MAX = 3.0
 
 REBUILD_OF_DISK = 0.5
 """Of the disk's sequential write rate, while a lost node is rebuilt and clients are idle."""
+REBUILD_OF_MINIO = 1.5
 REBUILD_P99_MAX = 2.0
 """Clients' p99 during a rebuild, of theirs before."""
 

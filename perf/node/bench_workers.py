@@ -29,7 +29,7 @@ CASES = tuple(Case(verb=verb, size=size, concurrency=32) for size in SIZES for v
 CORES = (8, 32, 64)
 IDLE_SECONDS = 8.0
 SERIAL_PERCENT_MAX = {4 * KIB: 25, MIB: 5, 16 * MIB: 5}
-DEVICE_MIB_MAX = 70
+DEVICE_MIB_MAX, TWO_OF_ONE = 70, 1.6
 ALONE = {"DWD_GATEWAY_WORKERS": "0", "DWD_BLOCKS_DEVICE_PROCESSES": "false"}
 SHARED = {"DWD_GATEWAY_WORKERS": "1", "DWD_BLOCKS_DEVICE_PROCESSES": "true"}
 
@@ -74,6 +74,22 @@ def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
     return costs
 
 
+def lone_rate(cores: set[int], environment: dict[str, str], seconds: float) -> float:
+    """Returns the large GETs a second of one node with one device on these cores, with the client's time set aside."""
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, cores)
+    with tempfile.TemporaryDirectory(prefix="dwd-workers-") as scratch:
+        cluster = Cluster.up(Path(scratch), nodes=1, profile="auto", environment=environment, tls=True)
+        try:
+            cluster.make_bucket(BUCKET)
+            one_round(cluster, CASES[-1], 1.0, is_first=True)
+            found = one_round(cluster, CASES[-1], seconds, is_first=False)
+        finally:
+            cluster.down()
+            os.sched_setaffinity(0, before)
+    return found.requests / (found.seconds - found.client_seconds / len(cores))
+
+
 def table_of(alone: dict[Case, Cost], shared: dict[Case, Cost]) -> Table:
     heads = ("ms alone", "serial %", "ms with processes", "serial % (aim)", "a second alone")
     table = Table("request", *heads, *(f"on {cores} cores" for cores in CORES), box=None)
@@ -105,7 +121,10 @@ def main() -> None:
                 cluster.down()
     table = table_of(*found)
     Console(width=160).print(table)
-    sys.exit(1 if any("!" in str(cell) for cell in table.columns[4].cells) else 0)
+    first, second, *_ = sorted(os.sched_getaffinity(0))
+    one, two = lone_rate({first}, ALONE, options.seconds), lone_rate({first, second}, SHARED, options.seconds)
+    print(f"one node, {case_name(CASES[-1])}, two cores over one: {(gain := judged(two / one, least=TWO_OF_ONE))}")
+    sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[4].cells, gain)) else 0)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+import time
 
 from dwctl.dev.tls import self_signed
 from perf.harness.aims import MINIO
@@ -55,10 +56,28 @@ class MinIO(Peer):
         addresses = [f"{ADDRESS}:{port}" for port in free_ports(NODES)]
         drives = [f"https://{address}{self._place(f'drive-{at}')}" for at, address in enumerate(addresses)]
         for at, address in enumerate(addresses):
-            command = ["minio", "server", f"--address={address}", f"--certs-dir={certificates}", *drives]
-            self._spawn(f"minio-{at}", command, environment=ENVIRONMENT)
+            self._last = ["minio", "server", f"--address={address}", f"--certs-dir={certificates}", *drives]
+            self._spawn(f"minio-{at}", self._last, environment=ENVIRONMENT)
         endpoints = [f"https://{address}" for address in addresses]
         for endpoint in endpoints:
             self._answering(f"{endpoint}/minio/health/cluster", until_ok=True)
         self._serving(endpoints[0])
         self.s3["endpoints"] = endpoints
+
+    def heal_last_drive(self, bucket: str, seconds: float) -> float:
+        """Empties the drive of the last node. Returns the bytes a second from its first healed part to its last."""
+        drive = self.folder / f"drive-{NODES - 1}"
+        parts = list((drive / bucket).rglob("part.*"))
+        self._members[-1].kill()
+        _ = self._members[-1].wait()
+        shutil.rmtree(drive)
+        drive.mkdir()
+        self._spawn("minio-again", self._last, environment=ENVIRONMENT)
+        until = time.monotonic() + seconds
+        while not all(one.exists() for one in parts):
+            if time.monotonic() > until:
+                sys.exit(f"MinIO has not healed after {seconds:.0f} s:\n{self._last_words()}")
+            time.sleep(0.5)
+        healed = [one.stat() for one in parts]
+        times = [one.st_mtime for one in healed]
+        return sum(one.st_size for one in healed) / (max(times) - min(times))
