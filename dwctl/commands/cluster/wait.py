@@ -48,7 +48,7 @@ def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink
             raise error
         if error.message != last_note:
             last_note = error.message
-            sink.note(last_note)
+            sink.note(f"still waiting: {last_note}" if error is seen else last_note)
 
 
 def _looking(context: str | None, looks: Mapping[str, Look]) -> Iterator[dict[str, Seen] | DwError]:

@@ -84,6 +84,8 @@ def file_system(facts: Facts) -> Iterator[DoctorFinding]:
         if kind in VOLATILE or kind == "overlay" or kind.startswith(REMOTE):
             found = advice if trial else critical if kind in VOLATILE else warning
             command = f"dwctl node replace {node} NEW # with a node on local ext4 or XFS"
+            if not disk.holds_log:
+                command = "dwctl device drain DEVICE # after adding a device on local ext4 or XFS"
             yield found(node, f"{disk.path} is on {kind}", command)
 
 
