@@ -1,10 +1,10 @@
 """Measures the serial share of a node, and projects from it to larger machines.
 
-    python -m perf.node.bench_workers [--nodes 6] [--seconds 3]
+    python -m perf.node.bench_workers [--nodes 6] [--seconds 6]
 
 A node can have many gateway workers and device processes, but only one daemon. The serial share is the part of all CPU
-time that the daemons' event loops take. Clients use TLS and are spread over all nodes, and idle time is taken off.
-docs/design/gateway.md explains the model.
+time that the daemons' event loops take. It includes their background work, so it is an upper bound. Clients use TLS and
+are spread over all nodes. docs/design/gateway.md explains the model.
 """
 
 from __future__ import annotations
@@ -60,17 +60,15 @@ def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
     """Returns the cost of one request of each kind."""
     cluster.make_bucket(BUCKET)
     fill(cluster, "warm", MIB, 48)
-    before, costs = _used(cluster), {}
     time.sleep(IDLE_SECONDS)
-    idle = [(now - then) / IDLE_SECONDS for now, then in zip(_used(cluster), before, strict=True)]
+    costs = {}
     if resident := _device_mib(cluster):
         print(f"an idle device process holds {judged(resident, most=DEVICE_MIB_MAX, digits=0)} MiB")
     for case in CASES:
         one_round(cluster, case, 1.0, is_first=True)
-        before, began = _used(cluster), time.perf_counter()
+        before = _used(cluster)
         done = one_round(cluster, case, seconds, is_first=False).requests
-        elapsed, each = time.perf_counter() - began, zip(_used(cluster), before, idle, strict=True)
-        costs[case] = Cost(*(max(1 / TICKS_PER_SECOND, now - then - rest * elapsed) / done for now, then, rest in each))
+        costs[case] = Cost(*((now - then) / done for now, then in zip(_used(cluster), before, strict=True)))
     return costs
 
 
@@ -122,7 +120,8 @@ def main() -> None:
     table = table_of(*found)
     Console(width=160).print(table)
     first, second, *_ = sorted(os.sched_getaffinity(0))
-    one, two = lone_rate({first}, ALONE, options.seconds), lone_rate({first, second}, SHARED, options.seconds)
+    one = lone_rate({first}, ALONE, options.seconds)
+    two = lone_rate({first, second}, SHARED | {"DWD_GATEWAY_WORKERS": "2"}, options.seconds)
     print(f"one node, {case_name(CASES[-1])}, two cores over one: {(gain := judged(two / one, least=TWO_OF_ONE))}")
     sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[4].cells, gain)) else 0)
 
