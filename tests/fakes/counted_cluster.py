@@ -200,7 +200,9 @@ class CountedCluster:
             local_node=HERE, devices=lambda: views, layout=lambda: layout, layout_of=lambda _epoch: layout
         )
         channels: Any = SimpleNamespace(to=lambda _node, _lane: None, moved=lambda *_: False)
-        dialer: Any = SimpleNamespace(open=lambda node, **_: wires[node].open(), close=lambda: asyncio.sleep(0))
+        dialer: Any = SimpleNamespace(
+            open=lambda node, **_: wires[node].open(), close=lambda: asyncio.sleep(0), has_parts=set()
+        )
         remote = RemoteFragments(channels, CLOCK, dialer)
         self._stack.push_async_callback(remote.close)
         router = FragmentRouter(topology, LocalFragments(CLOCK), remote)

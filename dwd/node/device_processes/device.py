@@ -83,7 +83,9 @@ class DeviceProcess:
         self._poisoned = ""
         self._stats: DeviceStats | None = None
         self._settled = asyncio.Event()
-        kind = ProcessKind(name="device process", fields={"device": hex_id(self.id)}, replaced=_REPLACED)
+        kind = ProcessKind(
+            name="device process", fields={"device": hex_id(self.id)}, count_replacement=lambda: _REPLACED.add(1)
+        )
         self._supervisor = WorkerProcess(
             0, self._start, setup.limits, self._changed, clock=setup.clock, tasks=setup.tasks, kind=kind
         )

@@ -49,7 +49,7 @@ class ProcessKind:
 
     name: str
     fields: Mapping[str, object]
-    replaced: metrics.Counter
+    count_replacement: Callable[[], None]
 
 
 class WorkerProcess:
@@ -67,7 +67,9 @@ class WorkerProcess:
         kind: ProcessKind | None = None,
     ) -> None:
         """Without a `kind` it is a gateway worker."""
-        self._kind = kind or ProcessKind(name="gateway worker", fields={"gateway_worker": number}, replaced=_REPLACED)
+        self._kind = kind or ProcessKind(
+            name="gateway worker", fields={"gateway_worker": number}, count_replacement=lambda: _REPLACED.add(1)
+        )
         self._number, self._start, self._limits, self._changed = number, start, limits, changed
         self._clock, self._tasks = clock, tasks
         self._child: ChildProcess | None = None
@@ -89,7 +91,7 @@ class WorkerProcess:
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self.last_end, self.replaced = reason, self.replaced + 1
-            self._kind.replaced.add(1)
+            self._kind.count_replacement()
             _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
             self._become(GatewayWorkerState.BACKING_OFF)
             await _wait(self._stopping, pause)

@@ -545,6 +545,6 @@ class SweptShelf:
             if (key.block, key.index) > (after.block, after.index) and key.block < before.to_bytes(8)
         ][:limit]
 
-    async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
+    async def delete_copies(self, copies: Sequence[CopyKey], *, deadline: float) -> None:
         """Here, but not at once: whatever happens until then happens."""
         await self._world.wire.send(lambda: remove_copies(self._world, self.id, copies))

@@ -260,7 +260,7 @@ def one_proof_is_enough(patch: pytest.MonkeyPatch) -> None:
     """The orphan sweep removes what was disowned once."""
 
     async def hasty(self: OrphanWorker, device: Any, disowned: Sequence[CopyKey], asked_at: float) -> None:
-        await device.delete_copies(disowned)
+        await device.delete_copies(disowned, deadline=asked_at + 60)
 
     patch.setattr(OrphanWorker, "_remove", hasty)
 
