@@ -15,6 +15,7 @@ from dwd.meta.core.control.rows import Role, TokenRole, TokenScope
 from dwd.net.middleware.request import Request
 from dwd.objects.access.token_scopes import Need, require
 from dwd.objects.values import Caller
+from dwd.runtime.files import Buffer
 
 Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
 """The parts of one answer. They are made no faster than they are taken. Leaving the context ends the query."""
@@ -61,7 +62,7 @@ class Files(Protocol):
         """Returns the objects that match. Raises NotFound if none does, and PermissionDenied."""
         ...
 
-    async def read(self, path: str, offset: int, length: int) -> bytes:
+    async def read(self, path: str, offset: int, length: int) -> Buffer:
         """Returns a range of a file that `find` has returned. Raises PermissionDenied, and Conflict if it changed."""
         ...
 

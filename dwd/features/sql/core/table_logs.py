@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 LOG_PREFIXES = {"_delta_log/": "Delta Lake", "metadata/snap-": "Iceberg", ".hoodie/": "Hudi"}
 """How the keys of a log begin, below the folder of its table."""
+_LOG_FOLDERS = tuple(f"/{log.partition('/')[0]}/" for log in LOG_PREFIXES)
 DEPTH_MAX = 16
 """How many folders above a pattern's prefix may be that of a table."""
 
@@ -21,6 +22,7 @@ class TableLogs:
         self._tables: dict[str, str] = {}
         """The log's prefix, by the table's folder."""
         self._searched: set[str] = set()
+        self._log_folders: set[str] = set()
 
     def see(self, key: str) -> None:
         for log, kind in LOG_PREFIXES.items():
@@ -28,11 +30,21 @@ class TableLogs:
             if at >= 0 and (kind != "Iceberg" or key.endswith(".avro")):
                 self._tables[key[:at]] = log
 
+    def see_folder(self, folder: str) -> None:
+        """Takes a common prefix of a listing, whose keys the listing does not show."""
+        if f"/{folder}".endswith(_LOG_FOLDERS):
+            self._log_folders.add(folder)
+
     def to_search(self, prefix: str) -> list[str]:
-        """Returns the prefixes of logs that a listing of this prefix would not show. It returns each one once."""
+        """Returns the prefixes of logs that a listing of this prefix has not shown. It returns each one once."""
         folders = [one for one in list(_folders(prefix))[:DEPTH_MAX] if one not in self._searched]
         self._searched.update(folders)
-        return [folder + log for folder in folders for log in LOG_PREFIXES]
+        return [
+            folder + log
+            for folder in folders
+            for log in LOG_PREFIXES
+            if folder != prefix or f"{folder}{log.partition('/')[0]}/" in self._log_folders
+        ]
 
     def table_of(self, key: str) -> str:
         """Describes the table that a data file belongs to. Returns nothing for other keys, and for the log's own."""

@@ -14,6 +14,7 @@ from dwd.base.json_form import from_json
 from dwd.base.units import MIB
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import HEADER, RANGE_BYTES_MAX, Kind
+from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
 JOINED_ON_THE_LOOP_BYTES_MAX = 4 * MIB
@@ -65,7 +66,7 @@ class Channel:
             raise broke_protocol()
         return Frame(Kind(kind), number, await self._exactly(length))
 
-    async def send(self, kind: Kind, payload: bytes = b"", number: int = 0) -> None:
+    async def send(self, kind: Kind, payload: Buffer = b"", number: int = 0) -> None:
         """Sends a frame. A worker that has ended is noticed by whoever receives next."""
         loop = asyncio.get_running_loop()
         with suppress(ConnectionError):

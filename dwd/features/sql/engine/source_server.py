@@ -12,6 +12,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import LANE_BYTES_MAX, RANGE, RANGE_BYTES_MAX, Found, Kind
 from dwd.features.sql.engine.channel import Channel, Frame, HungUp, broke_protocol, text
 from dwd.features.sql.ports import Sources
+from dwd.runtime.files import Buffer
 
 OPEN_SCANS_MAX = 64
 
@@ -56,7 +57,7 @@ class SourceServer:
         else:
             await lane.send(Kind.REPLY, page)
 
-    async def _read(self, payload: bytes) -> bytes:
+    async def _read(self, payload: bytes) -> Buffer:
         if len(payload) < RANGE.size:
             raise broke_protocol()
         offset, length = RANGE.unpack_from(payload)
@@ -74,7 +75,7 @@ class SourceServer:
         self._scans[number] = self._sources.tables.scan(request)
         return number
 
-    async def _turn(self, number: int) -> bytes | None:
+    async def _turn(self, number: int) -> Buffer | None:
         if number not in self._scans or number in self._turning:
             raise broke_protocol()
         self._turning.add(number)
@@ -85,7 +86,7 @@ class SourceServer:
             return None
         return self._counted(page)
 
-    def _counted(self, data: bytes) -> bytes:
+    def _counted(self, data: Buffer) -> Buffer:
         self.scanned_bytes += len(data)
         self._sources.charge(len(data))
         if self.scanned_bytes > self._scanned_bytes_max:

@@ -21,7 +21,7 @@ from dwd.features.sql.core.formats import Format, format_of
 from dwd.features.sql.core.globs import Glob, parse_glob, with_literal_brackets
 from dwd.features.sql.core.table_logs import TableLogs
 from dwd.features.sql.files.object_access import ObjectAccess
-from dwd.features.sql.files.range_cache import RangeCache
+from dwd.features.sql.files.range_cache import RangeCache, compact
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.ports import Requester
 from dwd.objects.core.ranges import ByteRange
@@ -120,7 +120,7 @@ class QueryFiles:
                 logs.see(key)
         return tuple(await in_turns(self._pinning(found, logs)))
 
-    async def read(self, path: str, offset: int, length: int) -> bytes:
+    async def read(self, path: str, offset: int, length: int) -> Buffer:
         """The range ends where the file does. Raises sql.file_changed."""
         pinned = self._pinned.get(path)
         if pinned is None or offset < 0:
@@ -136,7 +136,7 @@ class QueryFiles:
                 if known is None:  # else only the pace is kept, for passing the bytes on is work too
                     pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
             offset += allowed
-        data = known or b"".join(pieces)
+        data = known or compact(pieces)
         self._recent.use(name, data)
         return data
 
@@ -185,6 +185,8 @@ class QueryFiles:
         async with self._access.listing(self._requester, glob) as pages, aclosing(pages):
             async for page in pages:
                 self._count_listed(len(page.objects) + len(page.prefixes))
+                for folder in page.prefixes:
+                    logs.see_folder(folder)
                 await in_turns(matches.adding(glob, page.objects, logs))
         return matches
 

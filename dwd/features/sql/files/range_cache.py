@@ -7,13 +7,26 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 
 from dwd.base.clock import Clock
+from dwd.runtime.files import Buffer
 
 UNUSED_SECONDS = 60.0
+PINNED_RATIO_MAX = 1.5
 ENTRY_BYTES = 2_048
 """The overhead of an entry with the longest key. Counting it bounds the number of tiny ranges."""
+
+
+def compact(pieces: Sequence[Buffer]) -> Buffer:
+    """Joins the pieces of a range. A single piece is not copied, unless it keeps a much larger buffer alive."""
+    if len(pieces) == 1 and _pinned_bytes(pieces[0]) <= len(pieces[0]) * PINNED_RATIO_MAX:
+        return pieces[0]
+    return b"".join(pieces)
+
+
+def _pinned_bytes(data: Buffer) -> int:
+    return memoryview(memoryview(data).obj).nbytes
 
 
 class RangeCache:
@@ -21,19 +34,19 @@ class RangeCache:
 
     def __init__(self, clock: Clock, limit: Callable[[], int]) -> None:
         self._clock, self._limit = clock, limit
-        self._kept: OrderedDict[Hashable, tuple[bytes, float]] = OrderedDict()
+        self._kept: OrderedDict[Hashable, tuple[Buffer, float]] = OrderedDict()
         """Each range with the time of its last use, the oldest first."""
         self._bytes = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    def get(self, name: Hashable) -> bytes | None:
+    def get(self, name: Hashable) -> Buffer | None:
         kept = self._kept.get(name)
         return None if kept is None else kept[0]
 
-    def use(self, name: Hashable, data: bytes) -> None:
+    def use(self, name: Hashable, data: Buffer) -> None:
         """Adds a range, or refreshes it."""
         if self._kept.pop(name, None) is None:
-            self._bytes += len(data) + ENTRY_BYTES
+            self._bytes += _pinned_bytes(data) + ENTRY_BYTES
         self._kept[name] = data, self._clock.monotonic()
         self._trim()
 
@@ -46,7 +59,7 @@ class RangeCache:
                     self._timer = asyncio.get_running_loop().call_later(used + UNUSED_SECONDS - now, self._expire)
                 return
             del self._kept[name]
-            self._bytes -= len(data) + ENTRY_BYTES
+            self._bytes -= _pinned_bytes(data) + ENTRY_BYTES
 
     def _expire(self) -> None:
         self._timer = None

@@ -23,13 +23,13 @@ from duckdb.sqltypes import DOUBLE, DuckDBPyType
 from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.frames import LANES
 from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call, choose, expression, refusal
 from dwd.features.sql.worker.files.source import SCANS_MAX, Source, differs_from_sample
 from dwd.features.sql.worker.files.system import url_of
 
 TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
 FOOTER_BYTES_MAX = 128 * MIB
-FOOTER_THREADS = 4
 _TRAILER_BYTES = 8
 _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
 """In Thrift's compact form, num_rows and row_groups follow the schema. Without them, like files have one footer."""
@@ -67,7 +67,7 @@ def bind_parquet(source: Source) -> None:
 
 
 def _schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
-    with ThreadPoolExecutor(FOOTER_THREADS) as threads:
+    with ThreadPoolExecutor(LANES) as threads:
         return dict(zip(files, threads.map(partial(_schema, source), files), strict=True))
 
 

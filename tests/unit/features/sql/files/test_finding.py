@@ -65,6 +65,10 @@ async def test_files_of_tables_with_a_log_are_recognised_from_above_and_below(la
         await lake.put(key)
     tables = ["the Delta Lake table bkt/d/", "the Hudi table bkt/h/", "the Iceberg table bkt/i/", ""]
     assert [one.table for one in await lake.files().find("bkt/**/*.parquet")] == tables
+    for table, expected in zip("dhip", tables, strict=True):
+        await lake.put(f"{table}/flat.parquet")
+        for pattern in ("*.parquet", "f*.parquet", "**/flat.parquet"):
+            assert [one.table for one in await lake.files().find(f"bkt/{table}/{pattern}")] == [expected]
     await lake.allow_ann(prefix="*/day=1/")
     partitions = lake.files(user("ann"))
     assert [(await partitions.find(f"bkt/{table}/data/day=1/*"))[0].table for table in "dhip"] == tables

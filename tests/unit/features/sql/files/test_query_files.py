@@ -260,3 +260,13 @@ async def test_accesses_of_a_kept_result_are_refused_once_a_right_is_withdrawn(l
     await lake.allow_ann(**left)
     with pytest.raises(PermissionDenied):
         await judge()
+
+
+async def test_cache_counts_the_buffer_that_a_view_keeps_alive():
+    block = memoryview(bytes(range(250)) * 40)
+    small, large = range_cache.compact([block[:100]]), range_cache.compact([block[:8_000]])
+    assert (small, type(small)) == (block[:100], bytes)
+    assert large.obj is block.obj
+    ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)
+    ranges.use("large", large)
+    assert ranges.get("large") is None

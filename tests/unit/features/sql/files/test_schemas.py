@@ -53,7 +53,7 @@ def test_files_outside_the_sample_are_spared_or_checked(form: str) -> None:
 
 def test_parquet_footers_with_one_schema_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     files = InProcess({f"b/{rows}.pq": parquet(pa.table({"once": range(rows)})) for rows in (1, 200, 70_000)})
-    monkeypatch.setattr(parquet_reader, "FOOTER_THREADS", 1)
+    monkeypatch.setattr(parquet_reader, "LANES", 1)
     monkeypatch.setattr(pq, "read_metadata", parse := Mock(wraps=pq.read_metadata))
     assert files.run("SELECT count(once) FROM read('b/*')") == [(70_201,)]
     assert parse.call_count == 1
