@@ -45,12 +45,16 @@ _WHAT = {
 class Daemon:
     """The worker's ends of its line and its lanes."""
 
-    def __init__(self, line: socket.socket, lanes: Sequence[socket.socket]) -> None:
+    _line: socket.socket
+
+    def __init__(self) -> None:
         self.options_hint = ""
         """Says where the options of this query's files go. It follows each hint that advises one."""
-        self._line = line
         self._telling = threading.Lock()
         self._lanes: queue.SimpleQueue[socket.socket] = queue.SimpleQueue()
+
+    def attach(self, line: socket.socket, lanes: Sequence[socket.socket]) -> None:
+        self._line = line
         for lane in lanes:
             self._lanes.put(lane)
 

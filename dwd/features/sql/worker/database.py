@@ -56,7 +56,7 @@ def lock(
     connection: duckdb.DuckDBPyConnection, spills: Spills, limits: Limits, dialect: Dialect = Dialect.DUCKDB
 ) -> None:
     """Sets the limits of one query. No setting can be changed afterwards."""
-    spills.bytes_max = limits.temporary_bytes
+    spills.allow(limits.temporary_bytes)
     connection.execute("SET memory_limit = ?", [f"{int(limits.memory_bytes * ACCOUNTED_SHARE)}B"])
     connection.execute("SET max_temp_directory_size = ?", [f"{limits.temporary_bytes}B"])
     connection.execute("SET threads = ?", [limits.threads])

@@ -25,21 +25,31 @@ from dwd.features.sql.worker.spills import Spills
 from dwd.features.sql.worker.tables.binding import bind_tables
 
 
-def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
-    limits = Limits()
+class WorkerState:
+    """What a worker has before its query. The template makes it once, and each fork has its own copy.
+
+    Hazard: it must hold no thread, key or random seed, because every worker would inherit them.
+    """
+
+    def __init__(self) -> None:
+        self.daemon = Daemon()
+        self.files, self.spills = FoundFiles(self.daemon.read, self.daemon.fail), Spills(self.daemon.fail)
+        self.connection = database.connect(self.files, self.spills)
+
+
+def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> None:
+    daemon, connection, limits = state.daemon, state.connection, Limits()
     try:
-        files, spills = FoundFiles(daemon.read, daemon.fail), Spills(daemon.fail)
-        connection = database.connect(files, spills)
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
         if zone := order.statement.settings.get("timezone"):
             connection.execute("SET GLOBAL TimeZone = ?", [zone])
-        database.lock(connection, spills, limits, order.statement.dialect)
+        database.lock(connection, state.spills, limits, order.statement.dialect)
         query = Query(
             connection=connection,
-            files=files,
+            files=state.files,
             daemon=daemon,
             statement=order.statement,
             catalogue=order.catalogue,

@@ -1,6 +1,6 @@
 """Does once, in the template, what libraries do at their first use. A worker could not: it can import nothing.
 
-Hazard: nothing here may leave a thread or an open database behind, because the template forks.
+Hazard: nothing here may leave a thread behind, because the template forks.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ import gc
 import importlib
 import socket
 from decimal import Decimal
+
+import duckdb
 
 from dwd.base.json_form import to_json
 from dwd.features.sql.core.catalogue import Catalogue
@@ -35,6 +37,8 @@ _VALUES = (Decimal(1), dt.datetime(2000, 1, 1, tzinfo=dt.UTC), dt.time(), dt.tim
 
 
 def preload() -> None:
+    # Functions such as `list_type` use the default connection, which DuckDB would open with threads.
+    duckdb.set_default_connection(duckdb.connect(config={"threads": 1, "async_threads": 0}))
     for module in _IMPORTED_LATE:
         importlib.import_module(module)
     to_json(Ready(process=0, protections=frozenset()))
@@ -48,7 +52,8 @@ def preload() -> None:
 def _rehearse() -> None:
     """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
     line, unread = socket.socketpair()
-    daemon = Daemon(line, ())
+    daemon = Daemon()
+    daemon.attach(line, ())
     files = FoundFiles(daemon.read, daemon.fail)
     with line, unread, database.connect(files, Spills(daemon.fail)) as connection:
         for encoding in Encoding:

@@ -39,11 +39,15 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
 
     def __init__(self, fail: Callable[[DwError], NoReturn]) -> None:
         super().__init__()
-        self.bytes_max = 0
-        self._fail, self._cipher = fail, AESGCM(os.urandom(32))
+        self._fail = fail
+        self.allow(0)
         self._lock = threading.Lock()
         self._sizes: dict[str, int] = {}
         self._stored_bytes = self._nonce = 0
+
+    def allow(self, bytes_max: int) -> None:
+        """Call it before the first write. It makes a new key, because all workers inherit this object."""
+        self._bytes_max, self._cipher = bytes_max, AESGCM(os.urandom(32))
 
     def isdir(self, path: str) -> bool:
         return path == DIRECTORY
@@ -84,8 +88,8 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         with self._descriptor(path) as descriptor:
             size, end = self._sizes[path], start + len(data)
             self._stored_bytes += max(0, len(_pages(0, end)) - len(_pages(0, size))) * STORED_BYTES
-            if self._stored_bytes > self.bytes_max:
-                self._fail(out_of_temporary_space(self.bytes_max))
+            if self._stored_bytes > self._bytes_max:
+                self._fail(out_of_temporary_space(self._bytes_max))
             for page in _pages(start, end):
                 begins = page * PAGE_BYTES
                 plain = data[max(0, begins - start) : begins + PAGE_BYTES - start]

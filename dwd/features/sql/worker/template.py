@@ -17,8 +17,7 @@ from typing import NoReturn
 
 from dwd.features.sql.core.frames import COMMAND, LANES, Protection
 from dwd.features.sql.worker import sandbox
-from dwd.features.sql.worker.daemon import Daemon
-from dwd.features.sql.worker.pipeline import serve_one_query
+from dwd.features.sql.worker.pipeline import WorkerState, serve_one_query
 from dwd.runtime.processes import POLL_SECONDS
 
 
@@ -29,6 +28,7 @@ class Template:
         self._control = control
         self._protections = {Protection.NO_NETWORK} if isolated else set()
         self._low_priority = low_priority
+        self._state = WorkerState()
         self._workers: dict[int, int] = {}
         self._dying: dict[int, int] = {}
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -79,7 +79,8 @@ class Template:
             self._control.close()
             protections = sandbox.enter(self._directory / str(number), descriptors, low_priority=self._low_priority)
             line, *lanes = (socket.socket(fileno=descriptor) for descriptor in descriptors)
-            serve_one_query(Daemon(line, lanes), frozenset(protections | self._protections))
+            self._state.daemon.attach(line, lanes)
+            serve_one_query(self._state, frozenset(protections | self._protections))
         finally:
             os._exit(0)
 

@@ -47,7 +47,7 @@ def test_file_takes_any_range_within_the_limit_and_notices_damage(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     spills, model, path = Spills(fail), bytearray(), f"{DIRECTORY}/a"
-    spills.bytes_max = 3 * STORED_BYTES
+    spills.allow(3 * STORED_BYTES)
     spills.open(path)
     for start, length in ((0, 8), (8, 2 * PAGE_BYTES), (PAGE_BYTES - 1, 2), (0, PAGE_BYTES)):
         model[start : start + length] = data = os.urandom(length)
@@ -60,6 +60,16 @@ def test_file_takes_any_range_within_the_limit_and_notices_damage(
         spills.read_at(path, 0, 1)
     with pytest.raises(DwError, match="of temporary space"):
         spills.write_at(path, 3 * PAGE_BYTES, b"x")
+
+
+def test_each_query_spills_under_its_own_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    spills, path = Spills(fail), f"{DIRECTORY}/a"
+    spills.allow(STORED_BYTES)
+    spills.open(path).write(b"x")
+    spills.allow(STORED_BYTES)
+    with pytest.raises(DwError, match="corrupted"):
+        spills.read_at(path, 0, 1)
 
 
 @pytest.mark.campaign
