@@ -25,6 +25,7 @@ from perf.harness.aims import CROWD, KIB, MIB, SIZES, Case, judged, of_minio
 from perf.harness.cluster import Cluster, Store
 from perf.harness.percentiles import percentiles_ms
 from perf.harness.report import case_name
+from perf.harness.warm_up import warm_up
 from perf.peers.ceph import Ceph
 from perf.peers.minio import MinIO, enter_namespace
 from perf.peers.s3_server import Peer
@@ -35,6 +36,8 @@ PUT_BYTES_MAX = 512 * MIB
 STORED_BYTES, STORED_MAX = 256 * MIB, 256
 """Reads go round so many objects."""
 DELETED_KEYS = 1_000
+FILLING_BYTES_MAX = 48 * MIB
+"""A device with more than 64 MiB waiting answers SlowDown, and the client does not retry."""
 STORE_SECONDS_MAX = 600.0
 WIDTH_IN_FILES = 160
 
@@ -53,7 +56,8 @@ class Round:
 
 
 def fill(store: Store, prefix: str, size: int, count: int) -> None:
-    load = {"verb": "put", "size": size, "concurrency": 16, "seconds": STORE_SECONDS_MAX, "count": count}
+    at_once = max(1, min(16, FILLING_BYTES_MAX // size))
+    load = {"verb": "put", "size": size, "concurrency": at_once, "seconds": STORE_SECONDS_MAX, "count": count}
     if errors := store.ask(spread=True, bucket=BUCKET, prefix=prefix, **load).errors:
         sys.exit(f"{store.name} cannot store objects: {errors[0]}")
 
@@ -151,8 +155,7 @@ def main() -> None:
         costs = unit_costs.measure(Path(scratch))
         stores = start(ending, Path(scratch), options.against, options.peers)
         for store in stores:
-            store.make_bucket(BUCKET)
-            fill(store, "warm", MIB, 48)
+            warm_up(store, BUCKET)
         ratios = [f"over {one.name}" for one in stores[1:]]
         times = [f"ms of CPU: {one.name}" for one in stores]
         table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)

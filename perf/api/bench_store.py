@@ -16,7 +16,6 @@ import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import product
 from pathlib import Path
 
@@ -26,13 +25,13 @@ from perf.harness import disk, limits
 from perf.harness.aims import CROWD, KIB, LARGE, LISTED_KEYS, MIB, SIZES, Case, State
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster, Store
 from perf.harness.report import Cell, Report, case_name
+from perf.harness.warm_up import warm_up
 from perf.peers import seaweedfs
 from perf.peers.ceph import Ceph
 from perf.peers.s3_server import Peer
 
 PARTS = ("rates", "one", "keys", "large", "degraded", "clear", "seaweedfs", "ceph")
 DEAD = 2
-WARM_COUNT, WARM_SECONDS_MAX = 48, 30.0
 STORED_BYTES, STORED_MAX = 256 * MIB, 256
 """Reads go round so many objects in every store, however fast it writes."""
 STORE_SECONDS_MAX = 600.0
@@ -94,7 +93,7 @@ class Measurement:
     def clear(self) -> None:
         with contextlib.ExitStack() as ending:
             cluster = self._cluster(ending, "clear", environment={"DWD_RPC_BULK": "clear"})
-            self._warm(cluster)
+            warm_up(cluster, self._bucket)
             self._reads(cluster, [16 * MIB], State.CLEAR)
 
     def peer(self, peer: Peer, *, keys: bool) -> None:
@@ -124,20 +123,10 @@ class Measurement:
         self._report.idle_cpu_percent = (ours.cpu_seconds() - before) / (time.monotonic() - began) * 100
         self._report.idle_mib = ours.memory().now_mib
 
-    def _warm(self, store: Store) -> None:
-        """Open connections and files. SeaweedFS answers before it takes writes, so failures are repeated."""
-        store.make_bucket(self._bucket)
-        ask = partial(store.ask, spread=True, bucket=self._bucket, prefix="warm", verb="put", concurrency=16)
-        deadline = time.monotonic() + WARM_SECONDS_MAX
-        for size in (64 * KIB, MIB):
-            while errors := ask(size=size, seconds=WARM_SECONDS_MAX, count=WARM_COUNT).errors:
-                if time.monotonic() > deadline:
-                    sys.exit(f"{store.name} takes no writes: {errors[0]}")
-
     def _rates(self, stores: Sequence[Store], *, keys: bool) -> None:
         plan = self._plan
         for store in stores:
-            self._warm(store)
+            warm_up(store, self._bucket)
         grid = product(plan.sizes, plan.verbs, plan.concurrencies) if "rates" in plan.parts else ()
         cases = [Case(verb=verb, size=size, concurrency=concurrency) for size, verb, concurrency in grid]
         if keys:

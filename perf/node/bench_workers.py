@@ -20,10 +20,11 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.table import Table
 
-from perf.api.bench_minio import BUCKET, fill, one_round
+from perf.api.bench_minio import BUCKET, one_round
 from perf.harness.aims import KIB, MIB, SIZES, Case, judged
 from perf.harness.cluster import TICKS_PER_SECOND, Cluster, families, resident_mib
 from perf.harness.report import case_name
+from perf.harness.warm_up import warm_up
 
 CASES = tuple(Case(verb=verb, size=size, concurrency=32) for size in SIZES for verb in ("put", "get"))
 CORES = (8, 32, 64)
@@ -58,8 +59,7 @@ def _device_mib(cluster: Cluster) -> float:
 
 def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
     """Returns the cost of one request of each kind."""
-    cluster.make_bucket(BUCKET)
-    fill(cluster, "warm", MIB, 48)
+    warm_up(cluster, BUCKET)
     time.sleep(IDLE_SECONDS)
     costs = {}
     if resident := _device_mib(cluster):
