@@ -45,8 +45,9 @@ class RangeCache:
 
     def use(self, name: Hashable, data: Buffer) -> None:
         """Adds a range, or refreshes it."""
-        if self._kept.pop(name, None) is None:
-            self._bytes += _pinned_bytes(data) + ENTRY_BYTES
+        if (replaced := self._kept.pop(name, None)) is not None:
+            self._bytes -= _pinned_bytes(replaced[0]) + ENTRY_BYTES
+        self._bytes += _pinned_bytes(data) + ENTRY_BYTES
         self._kept[name] = data, self._clock.monotonic()
         self._trim()
 

@@ -18,6 +18,7 @@ if __name__ == "__main__":
     os.environ.clear()
     # Arrow's own allocators start a thread, which a fork loses, and keep what was freed, which counts against a query.
     os.environ.update(JE_ARROW_MALLOC_CONF="background_thread:false", ARROW_DEFAULT_MEMORY_POOL="system")
+    os.environ["OPENBLAS_NUM_THREADS"] = "1"  # Arrow imports NumPy where it is installed, which starts threads too
     isolated = leave_network()
 
     from dwd.features.sql.worker.preload import preload

@@ -270,3 +270,13 @@ async def test_cache_counts_the_buffer_that_a_view_keeps_alive():
     ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)
     ranges.use("large", large)
     assert ranges.get("large") is None
+
+
+async def test_cache_counts_a_replaced_range_at_its_new_size():
+    block = memoryview(bytes(10_000))
+    ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)
+    ranges.use("range", bytes(block[:8_000]))
+    ranges.use("range", block[:8_000])
+    assert ranges.get("range") is None
+    ranges.use("other", bytes(9_001))
+    assert ranges.get("other") is None
