@@ -1541,3 +1541,109 @@ with a as (select g, g / 7.0 * 100 q from generate_series(1, 20000) g) select co
 with a as (select g, coalesce(g / 4.0, 0) q from generate_series(1, 20000) g) select count(*) from a, a b where a.q = b.q
 select sum(n / i) filter (where i <> 0), count(id / i) filter (where i <> 0), round(avg(n / i * 100) filter (where i <> 0), 3) from t
 select id, max(n / i) filter (where i <> 0) over (order by id) from t order by id
+
+-- Expressions that a condition guards, and sorting by formulas
+case when i <> 0 then n / i in (select 0.05) end
+case when i <> 0 then n / i * 100 in (select 5) end
+case when i <> 0 then 14 / i in (select 2) end
+case when i = 0 then null when 14 / i > 0 then 14 / i not in (select 2) else 14 / i < all (select id from t) end
+case when i = 0 then false when 14 / i in (select 2) then true end
+case i when 0 then false else 14 / i in (select 2) end
+i = 0 or 14 / i in (select 2)
+i <> 0 and 14 / i in (select 2)
+coalesce(nullif(i = 0, false), 14 / i in (select 2))
+select id from t where i = 0 or n / i * 100 in (select 5) order by id
+select id from t where not (i <> 0 and 14 / i in (select 2)) order by id
+select id from t where i <> 0 and 14 / i in (select 2) order by id
+select id from t where i <> 0 and exists (select 1 from t u where u.id = 14 / t.i) order by id
+select id from t where i = 0 or exists (select 1 from t u where u.id = 14 / t.i) order by id
+case when i <> 0 then (select 14 / i) end
+case when i <> 0 then (select sum(u.id) / t.i from t u) end
+case when i <> 0 then (select count(*) from t u where u.id > 14 / t.i) end
+case when i <> 0 then exists (select 1 from t u where u.id = 14 / t.i) end
+case when i <> 0 then id in (select u.id / t.i + 1 from t u) end
+case when i <> 0 then array(select u.id / t.i from t u order by u.id) end
+case when i <> 0 then (14 / i, id) in (select 2, 1) end
+case when i <> 0 then case when id > 1 then 14 / i in (select -2) end end
+case when k ~ '^\d+$' then k::int in (select 12) end
+case when k ~ '^\d+$' then (select max(u.id) from t u where u.id < t.k::int) end
+case when f > 0 then ln(f) > any (select 0.5) end
+case when i <> 0 then 14 / i = any (array[2, 3]) end
+case when i <> 0 then 14 / i = any (a) end
+case when i <> 0 then 14 / i in (1, 2, 3, 4, 5, 6, 7, 8) end
+case when i <> 0 then n / i * 100 in (1, 2, 3, 4, 5, 6, 7, 8) end
+select o, case when sum(i) <> 0 then count(*) / sum(i) in (select 0) end from t group by id, o order by id
+select id, case when i <> 0 then (select 14 / i) end from t group by id, i order by id
+select id, case when sum(i) <> 0 then (select 14 / sum(t.i)) end from t group by id order by id -- refused
+select sum(case when i <> 0 then (select 14 / i) end) from t
+select case when id > 1 then sum(case when 14 / nullif(i, 0) in (select 2) then 1 end) end from t group by id order by id
+select case when count(*) > 1 then bool_or(id / 1 in (select 2)) end from t
+select case when id > 1 then bool_or(id / 1 in (select 1)) over () end from t order by id
+case when id > 9 then (select 1 / (count(*) - count(*)) from t) end -- refused
+case when id > 9 then (select id from t) end -- refused
+case when id = 1 then (select u.id from t u where u.id <= t.id) end
+select * from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 3.0 - 1)) x(id, v) order by v, id -- refused
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 3.0 - 1)) x(id, v) order by v, id limit 2 -- refused
+select id from (values (1, 1 / 3.0 * 3), (2, 1)) x(id, v) order by v limit 1 -- refused
+select id from t order by b + 1 / 3.0 - b, id -- refused
+select id, row_number() over (order by b + 1 / 3.0 - b, id) from t order by id -- refused
+select array_agg(id order by b + 1 / 3.0 - b, id) from t -- refused
+select id, 1 / 3.0 - 1 v from t union all select 9, 1000 + 1 / 3.0 - 1001 order by v, id -- refused
+select id, id / 3.0 - 1 v from t union all select 9, 1 / 7.0 - 1 order by 2 desc, 1 limit 3
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by v, id limit 1
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by v, id limit 1 offset 1 -- refused
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by v desc, id limit 1 -- refused
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by id, v
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by v, id limit all -- refused
+select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 7.0 - 1)) x(id, v) order by v, id offset 1 -- refused
+select o, sum(n) / 7 * 100 p from t group by o order by p desc nulls last limit 2
+select o, sum(n) / 7 * 100 from t group by 1 having count(*) > 0 order by 2, 1
+select o, array_agg(id order by n / 7 - 1 desc, id), percentile_cont(0.5) within group (order by n / 7 - 1) from t group by 1 order by 1
+select o, string_agg(s, ',' order by n / i * 100, id) filter (where i <> 0) from t group by o order by 1
+select id, sum(n) over (partition by o order by n / 7 - 1, id) from t order by n / 7 * 100, id
+select id, lag(id) over w from t window w as (order by n / 7 - 1, id) order by 1
+select id, (select u.id from t u order by abs(u.n / 7 - t.n), u.id limit 1) from t order by id
+select x.id, y.id from t x, lateral (select u.id from t u order by abs(u.n / 7 - x.n), u.id limit 2) y order by 1, 2
+select distinct on (o) o, id from t order by o, n / 7 - 1 desc, id
+select id, unnest(a) from t order by n / 7 - 1, 2
+select -n / 7 * 100 n from t order by n
+select n / 7 * 100 n from t order by -n
+select * from (select id, n / 7 - 1 v from t order by 2, 1 limit 3) x order by v desc, id
+select count(*), max(g) from (select g from generate_series(1, 300000) g order by (g::bigint * 7919 % 100003) / (g + 0.5) * 100 limit 10) x
+select o, rank() over (order by sum(n) / sum(sum(n)) over () * 100) from t group by o order by 1
+select id from t order by (select avg(u.n) * 100 from t u where u.id <= t.id), id
+select case when lower(s) = 'bonn' then (select max(u.id) / t.id from t u) end from t group by lower(s), id order by id
+case when o then (select u.s from t u where u.id = t.id + 1) else 'x' end
+coalesce(s, (select u.s from t u where u.id = t.id - 1))
+case when i <> 0 then round((select sum(u.n) / t.i from t u), 2) end
+select x.id from t x join t y on x.id = y.id and (x.i = 0 or 14 / x.i in (select 2)) order by 1
+select id from t order by case when i <> 0 then 14 / i in (select 2) end, id
+select id, (select u.id from t u order by abs(u.n / 7 - t.n), u.id limit 1) from t order by 1
+select x.id, y.id from t x join t y on x.i = -y.i order by id
+select id, t.id from t order by id
+select array_agg(k::int order by k::int) filter (where k ~ '^\d+$'), jsonb_agg(14 / i order by id) filter (where i <> 0) from t
+select array_agg(distinct 14 / i order by 14 / i) filter (where i <> 0) from t
+select percentile_cont(0.5) within group (order by n / i) filter (where i <> 0) from t
+select id from t order by n / 7 * $1 desc, id limit $2 offset $3 -- with [100, 2, 1]
+select id from t order by n / $1 - 1, id limit $2 -- with ["7", "3"]
+select id from t order by n / 7 - 1, id limit $1 -- with [null]
+select n / $1 * 100 v, count(*) from t group by 1 order by 1 -- with [7]
+select n / $1 * 100, count(*) from t where id < $2 group by n / $1 * 100 order by 1 -- with [7, 5]
+select count(distinct n / 7 - $1) from t where s <> $2 -- with [1, "x"]
+select id from t where n / 7 * $1 in (select n / 7 * $1 from t where id = any($2)) order by id -- with [100, [1, 2]]
+select id from t where $1 in (select n / 5 * 100 from t) order by id -- with [50]
+select id, rank() over (order by n / $1 * 100) from t order by id -- with [7]
+select n / 7 - $1 from t union select $2 order by 1 -- with [1, 2]
+case when i <> $1 then $2 / i in (select $3::int) end -- with [0, 14, 2]
+case when s like $1 then (select count(*) from t u where u.id < t.k::int) end -- with ["B%"]
+case when $1 then 14 / i in (select 2) end -- with [false]
+select 'a' k, avg(n) * 100 v from t union all select 'b', avg(i) * 100 from t order by v, k
+select s, n / 7 * 100 v from t union all select 'total', sum(n) / 7 * 100 from t order by v, s
+select id, n / 7 * 100 v from t where id < 5 union all select 9, 5 order by v desc limit 1
+select d, n / 7 * 100 v from t union all select '2020-01-01', 5 order by v, d
+select sum(n) v, sum(n) v from t group by o order by v
+select s::text, s from t order by s
+case when i <> 0 then (select count(*) from (select id from t) q where q.id > 14 / t.i) end
+select id, case when i <> 0 then (select 14 / i) end, count(*) from t group by id, i, lower(s) order by 1
+select sum(case when i <> 0 then (select 14 / i) end) from t group by lower(s) order by 1
+select count(*) from t where i = 0 or exists (select 14 / i) group by o::text order by 1

@@ -162,8 +162,12 @@ def _parsed(template: LiteralString) -> Node:
     return expression
 
 
+def is_volatile(node: Node) -> bool:
+    return function_name(node) in _VOLATILE
+
+
 def _may_repeat(operand: Node) -> bool:
-    return all(at < REPEATED_NODES_MAX and function_name(one) not in _VOLATILE for at, one in enumerate(nodes(operand)))
+    return all(at < REPEATED_NODES_MAX and not is_volatile(one) for at, one in enumerate(nodes(operand)))
 
 
 def _type(kind: str) -> Node:

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import re
-
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import known_digits, may_be_inexact, ranked
+from dwd.features.sql.worker.postgres.translation.numerics import known_digits, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, mapped
-
-_OF_NUMBERS = re.compile(r"sum|avg|min|max|count|variance|stddev|(var|stddev)_(pop|samp)")
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
 
 def _collected(context: Context, value: Node, *separator: Node) -> Node:
@@ -59,17 +55,6 @@ def _with_default(context: Context, value: Node, offset: Node, default: Node) ->
     return call(context.node["function_name"], cast(value, common), offset, default, like=context.node)
 
 
-def guard_argument(node: Node) -> None:
-    """DuckDB would divide by zero also in the rows that FILTER leaves out."""
-    condition = node.get("filter") or node.get("filter_expr")
-    if condition and _OF_NUMBERS.fullmatch(node.get("function_name", "").lower()):
-        for one in node.get("arguments", ()):
-            if any(function_name(part) in {"/", "//", "%"} for part in nodes(one["expression"])):
-                one["expression"] = fill(
-                    "CASE WHEN $1 THEN $2 END", mapped(condition, lambda _: None), one["expression"]
-                )
-
-
 def _orders(node: Node) -> list[Node]:
     return list(node.get("order_bys", {}).get("orders", ()))
 
@@ -79,7 +64,6 @@ RULES: Rules = {
     "quantile_cont(_)": _percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _sum_of_floats,
-    "rank dense_rank percent_rank cume_dist()": ranked,
     "lag lead(_, _, _)": _with_default,
     "mode()": _mode,
     "every(_)": lambda context, value: call("bool_and", value, like=context.node),

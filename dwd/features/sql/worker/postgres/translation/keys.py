@@ -1,4 +1,4 @@
-"""Fails a query that groups or matches rows by two `numeric` keys which are too close to be told apart as DOUBLEs.
+"""Fails a query that groups, sorts or matches rows by `numeric` keys which are too close to be told apart as DOUBLEs.
 
 A *check* is a query that reads the rows a second time, sorts them by the key and compares neighbors. It returns no row.
 """
@@ -13,9 +13,16 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import are_too_close, bucket_of, failing_if, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import (
+    are_too_close,
+    bucket_of,
+    failing_if,
+    is_order_unknown,
+    may_be_inexact,
+)
 from dwd.features.sql.worker.syntax.expressions import call, column, connected, fill, mapped, operands, select
 from dwd.features.sql.worker.syntax.scopes import (
+    Scope,
     alias_of,
     first_select,
     group_keys,
@@ -77,14 +84,15 @@ def joined_rows(context: Context, node: Node) -> Node | None:
     pair = list(operands(node))
     if node["type"] != "COMPARE_EQUAL" or any(one["class"] != "COLUMN_REF" for one in pair):
         return None
-    first, second = tables = [_table_of(context, one) for one in pair]
+    first, second = tables = [table_of(context, context.scopes.of(one), one) for one in pair]
     if not first or not second or first is second or _has_constant(context, pair):
         return None
     return _all_rows(*(select(one, from_table=table) for one, table in zip(pair, tables, strict=True)))
 
 
-def _table_of(context: Context, use: Node) -> Node:
-    scope, (*qualifier, name) = context.scopes.of(use), map(fold, use["column_names"][-2:])
+def table_of(context: Context, scope: Scope, use: Node) -> Node:
+    """Returns the table of the scope that has the column, or an empty node."""
+    *qualifier, name = map(fold, use["column_names"][-2:])
     tables = (one for one in tables_of(scope.source) if qualifier in ([], [fold(alias_of(one))]))
     return next((one for one in tables if name in map(fold, context.columns(scope, one))), {})
 
@@ -103,15 +111,69 @@ def _of_select(context: Context, query: Node) -> Iterator[Node]:
         if one["type"] == "DISTINCT_MODIFIER":
             keys = with_items(query, one.get("distinct_on_targets", [])) or query["select_list"]
             yield from _of_keys(context, rows, keys)
-    for one in _calls([*query["select_list"], *sort_keys(query), *filter(None, [query.get("having")])]):
+    orders = [one | {"expression": with_items(query, [one["expression"]])[-1]} for one in _orders(query)]
+    yield from _of_order(context, rows, [], orders, _limit(query))
+    for one in _calls([*query["select_list"], *sort_keys(query), *filter(None, map(query.get, ("having", "qualify")))]):
         if one["class"] == "WINDOW":
-            yield from _of_keys(context, rows, one.get("partitions", []))
+            before = {field: value for field, value in rows.items() if field != "qualify"}
+            yield from _of_keys(context, before, one.get("partitions", []))
+            yield from _of_order(context, before, one.get("partitions", []), one.get("orders", []))
         elif one.get("distinct"):
-            keys = [*query.get("group_expressions", ()), *arguments(one)]
-            by_value = groups | {"group_expressions": keys, "group_sets": [list(range(len(keys)))]}
-            yield from _of_keys(context, by_value, [*group_keys(query), *arguments(one)])
+            yield from _of_keys(context, _by_values(groups, arguments(one)), [*group_keys(query), *arguments(one)])
+        elif "quantile" not in function_name(one) and (orders := _orders(one.get("order_bys", {}))):
+            by_values = _by_values(groups, [each["expression"] for each in orders])
+            yield from _of_order(context, by_values, _resolved(query, query.get("group_expressions", [])), orders)
     yield from _of_joins(context, query, query["from_table"])
     yield from _of_equalities(context, query.get("where_clause"))
+
+
+def _by_values(query: Node, values: Sequence[Node]) -> Node:
+    """Returns the query with a row for each value that an aggregate reads."""
+    keys = [*query.get("group_expressions", ()), *(one for one in values if one["class"] != "CONSTANT")]
+    return query | {"group_expressions": keys, "group_sets": [list(range(len(keys)))]}
+
+
+def _resolved(query: Node, keys: Sequence[Node]) -> list[Node]:
+    """Replaces each key that gives a column by name or number with that column."""
+    return [with_items(query, [one])[-1] for one in keys]
+
+
+def _orders(owner: Node) -> list[Node]:
+    return [order for one in (owner, *owner.get("modifiers", ())) for order in one.get("orders", ())]
+
+
+def _limit(query: Node) -> Node:
+    """Returns LIMIT and OFFSET, unless DISTINCT removes rows before they are counted."""
+    modifiers = {one["type"]: one for one in query.get("modifiers", ())}
+    return {} if "DISTINCT_MODIFIER" in modifiers else modifiers.get("LIMIT_MODIFIER", {})
+
+
+def _of_order(
+    context: Context, query: Node, partitions: Sequence[Node], orders: Sequence[Node], limit: Node | None = None
+) -> Iterator[Node]:
+    partitions = [one for one in partitions if _is_key(one)]
+    orders = [one for one in orders if _is_key(one["expression"])]
+    keys = [*partitions, *(one["expression"] for one in orders)]
+    if inexact := [at for at, one in enumerate(orders) if may_be_inexact(context, one["expression"])]:
+        by_place = [one | {"expression": _key(at)} for at, one in enumerate(orders, len(partitions))]
+        table = _with_keys(query, keys)
+        yield _order_check(table, list(map(_key, range(len(partitions)))), by_place, inexact, limit or {})
+
+
+def _order_check(table: Node, partitions: list[Node], orders: list[Node], inexact: Sequence[int], limit: Node) -> Node:
+    """Takes the places of the inexact keys among the orders. Compares only rows that tie in the earlier keys."""
+    tests = []
+    for at in inexact:
+        so_far = orders[: at + 1]
+        *earlier, key = (*partitions, *(one["expression"] for one in so_far))
+        following = fill("lead($1) OVER ()", key) | {"partitions": earlier, "orders": so_far[-1:]}
+        test = is_order_unknown(key, following)
+        if "limit" in limit:
+            sql: LiteralString = "$1 AND ($2 - coalesce($3::BIGINT, 0) > $4::BIGINT) IS NOT TRUE"
+            rank = fill("rank() OVER ()") | {"orders": so_far}
+            test = fill(sql, test, rank, limit.get("offset") or fill("0"), limit["limit"])
+        tests.append(test)
+    return select(_STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
 
 
 def _of_equalities(context: Context, condition: Node | None) -> Iterator[Node]:
@@ -127,11 +189,18 @@ def _calls(expressions: Sequence[Node]) -> Iterator[Node]:
 
 
 def _of_keys(context: Context, query: Node, keys: Sequence[Node]) -> Iterator[Node]:
-    keys = [one for one in keys if one["class"] != "CONSTANT" and not has_star(one)]
+    keys = list(filter(_is_key, keys))
     if any(may_be_inexact(context, one) for one in keys):
-        named = (one | {"alias": _name(at)} for at, one in enumerate(keys))
-        rows = query | {"select_list": [*query["select_list"], *named]}
-        yield _check(context, _table(rows, 0), [[one] for one in keys])
+        yield _check(context, _with_keys(query, keys), [[one] for one in keys])
+
+
+def _is_key(node: Node) -> bool:
+    return node["class"] != "CONSTANT" and not has_star(node)
+
+
+def _with_keys(query: Node, keys: Sequence[Node]) -> Node:
+    named = (one | {"alias": _name(at)} for at, one in enumerate(keys))
+    return _table(query | {"select_list": [*query["select_list"], *named]}, 0)
 
 
 def _of_joins(context: Context, query: Node, join: Node) -> Iterator[Node]:
@@ -154,11 +223,18 @@ def _of_joins(context: Context, query: Node, join: Node) -> Iterator[Node]:
 
 
 def _of_set_operation(context: Context, query: Node) -> Iterator[Node]:
-    if "NAME" in query["setop_type"] or (query["setop_type"] == "UNION" and query.get("setop_all", True)):
+    columns = [] if "NAME" in query["setop_type"] else _columns(query)
+    if not any(_is_inexact(context, *items) for items in columns):
         return
-    columns = _columns(query)
-    if any(_is_inexact(context, *items) for items in columns):
-        yield _check(context, _table(_all_rows(*query["children"]), len(columns)), columns)
+    rows = _table(_all_rows(*query["children"]), len(columns))
+    if query["setop_type"] != "UNION" or not query.get("setop_all", True):
+        yield _check(context, rows, columns)
+        return
+    places = {id(items[0]): at for at, items in enumerate(columns)}
+    keys = _resolved(first_select(query), sort_keys(query))
+    pairs = [(one, places[id(key)]) for one, key in zip(_orders(query), keys, strict=True) if id(key) in places]
+    if inexact := [at for at, (_, place) in enumerate(pairs) if _is_inexact(context, *columns[place])]:
+        yield _order_check(rows, [], [one | {"expression": _key(at)} for one, at in pairs], inexact, _limit(query))
 
 
 def _of_recursion(context: Context, query: Node) -> list[Node]:

@@ -15,7 +15,6 @@ from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let, marked, may_be_marked, size_of
 from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill, mapped
-from dwd.features.sql.worker.syntax.scopes import sort_keys
 
 _UNDECIDED: LiteralString = (
     "'#range: the result depends on digits of a numeric quotient, average or power beyond the 15th; "
@@ -155,6 +154,15 @@ def are_too_close(*pair: Node) -> Node:
     )
 
 
+def is_order_unknown(*pair: Node) -> Node:
+    """Has a narrower margin than `are_too_close`, or a million sorted values would have a pair within it by chance."""
+    sql: LiteralString = "CASE WHEN $1 <> $2 AND abs($1 - $2) < abs($1) * 1e-13::DOUBLE + $3 + $4 THEN $5 END"
+    return let(
+        lambda *values: fill(sql, *values, *map(_error_of_marked, values), _are_long(values)),
+        *(cast(one, "DOUBLE") for one in pair),
+    )
+
+
 def bucket_of(value: Node, side: int = 0) -> Node:
     """Returns a key for a hash join. If two values are too close, that of one is on a side, -1 or 1, of the other."""
     sql: LiteralString = f"""CASE WHEN $2 > greatest(abs($1), 1) * 1e-7::DOUBLE THEN {_UNDECIDED}::DOUBLE
@@ -174,7 +182,11 @@ def _are_close(values: Sequence[Node], errors: Sequence[Node], *, or_equal: bool
     is_close = fill(_IS_CLOSE, *values, *errors)
     if not or_equal:
         is_close = connected("AND", is_close, fill("$1 <> $2", *values))
-    return fill("CASE WHEN $1 THEN NOT ($2 AND $3) END", is_close, *(fill(IS_SHORT, one) for one in values))
+    return fill("CASE WHEN $1 THEN $2 END", is_close, _are_long(values))
+
+
+def _are_long(pair: Sequence[Node]) -> Node:
+    return fill("NOT ($1 AND $2)", *(fill(IS_SHORT, one) for one in pair))
 
 
 def _with_operands(node: Node, changed: dict[int, Node]) -> Node:
@@ -217,20 +229,6 @@ def signed(context: Context, value: Node) -> Node:
         return value
     sql: LiteralString = f"CASE WHEN abs($1) < $2 THEN {_UNDECIDED}::DOUBLE ELSE $1 END"
     return as_numeric(let(lambda one: fill(sql, one, _error(context, value, one)), value))
-
-
-def ranked(context: Context) -> Node | None:
-    """Translates rank and its relatives. They fail where two keys differ only by a rounding error."""
-    window, tests = context.node, []
-    keys = sort_keys(window)
-    for at, key in enumerate(keys):
-        if may_be_inexact(context, key):
-            peers = [*window.get("partitions", ()), *keys[:at], fill("printf('%.12e', $1)", as_float(context, key))]
-            least = fill("min($1) OVER ()", key) | {"partitions": peers}
-            tests.append(mapped(fill("$1 <> $2", least, key), lambda _: None))
-    if not tests:
-        return None
-    return fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BIGINT ELSE $2 END", connected("OR", *tests), window)
 
 
 def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> Node:

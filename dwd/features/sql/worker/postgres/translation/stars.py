@@ -5,12 +5,13 @@ It also does so where a column is a formula, so that its rounding error can be r
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context
 from dwd.features.sql.worker.postgres.translation.numerics import may_be_inexact
 from dwd.features.sql.worker.syntax.expressions import column
@@ -27,6 +28,7 @@ class _Column(NamedTuple):
 def expand_stars(context: Context, query: Node) -> None:
     """Changes the select list in place. A star with DuckDB's additions, such as EXCLUDE, stays."""
     items, scope = query["select_list"], context.scopes.of(query)
+    _require_clear_order(query, _ambiguous_names(query))
     if not any(map(is_plain_star, items)):
         return
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
@@ -62,6 +64,16 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
             if len(set(names)) < len(names) or ("" in names and is_wider):
                 return True
     return False
+
+
+def _ambiguous_names(query: Node) -> set[str]:
+    """Returns the names that two different items of the select list have."""
+    outlines, tables = defaultdict(set), defaultdict(set)
+    for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
+        parts = (function_name(one) or fold(one.get("column_names", [""])[-1]) for one in nodes(item))
+        outlines[name].add((tuple(filter(None, parts)), str(item.get("literal"))))
+        tables[name].update(map(fold, item.get("column_names", [])[-2:-1]))
+    return {name for name in outlines if name and (len(outlines[name]) > 1 or len(tables[name]) > 1)}
 
 
 def _require_clear_order(query: Node, repeated: set[str]) -> None:

@@ -37,6 +37,7 @@ from dwd.features.sql.worker.postgres.translation.columns import (
 )
 from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches
+from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates, guard_subqueries
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
@@ -73,11 +74,13 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
             if "query_location" in node:
                 error.fields["position"] = position(node["query_location"])
             raise
+    guard_aggregates(context)
     checks = keys.checks_of(context)
     format_result(context)
     for query, check in checks:
         keys.attach(query, check)
     context.tree = without_overflow(context.tree)
+    guard_subqueries(context)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
@@ -116,7 +119,6 @@ def _values(node: Node) -> list[Node]:
 
 
 def _call(context: Context, node: Node) -> Node | None:
-    aggregates.guard_argument(node)
     given = arguments(node)
     if any("name" in one for one in node.get("arguments", ())) or any(
         one["type"] == "OPERATOR_UNPACK" for one in given
