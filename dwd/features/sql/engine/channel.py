@@ -68,21 +68,24 @@ class Channel:
 
     async def send(self, kind: Kind, payload: Buffer = b"", number: int = 0) -> None:
         """Sends a frame. A worker that has ended is noticed by whoever receives next."""
-        loop = asyncio.get_running_loop()
+        parts = [memoryview(HEADER.pack(kind, number, len(payload))), memoryview(payload)]
         with suppress(ConnectionError):
-            await loop.sock_sendall(self._socket, HEADER.pack(kind, number, len(payload)))
-            if payload:
-                await loop.sock_sendall(self._socket, payload)
+            sent = 0
+            with suppress(BlockingIOError):
+                sent = self._socket.sendmsg(parts)  # one call, so that the worker is woken once
+            for part in parts:
+                if sent < len(part):
+                    await asyncio.get_running_loop().sock_sendall(self._socket, part[sent:])
+                sent = max(0, sent - len(part))
 
     def close(self) -> None:
         self._socket.close()
 
     async def _exactly(self, length: int) -> bytes:
-        loop = asyncio.get_running_loop()
         pieces, missing = [], length
         while missing:
             try:
-                piece = await loop.sock_recv(self._socket, min(missing, PIECE_BYTES))
+                piece = await self._piece(min(missing, PIECE_BYTES))
             except ConnectionError:
                 piece = b""
             if not piece:
@@ -94,6 +97,12 @@ class Channel:
         if length > JOINED_ON_THE_LOOP_BYTES_MAX:
             return await asyncio.to_thread(b"".join, pieces)  # it lets go of the GIL
         return b"".join(pieces)
+
+    async def _piece(self, length: int) -> bytes:
+        try:
+            return self._socket.recv(length)
+        except BlockingIOError:
+            return await asyncio.get_running_loop().sock_recv(self._socket, length)
 
 
 def has_hung_up(end: socket.socket) -> bool:

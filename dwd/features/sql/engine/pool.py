@@ -1,4 +1,4 @@
-"""The `Engine` of a node. Every query gets a fresh process, and one is kept ready for the next (ADR 0124).
+"""The `Engine` of a node. Every query gets a fresh process, and two are kept ready (ADR 0124).
 
 Invariants: a node that runs no queries has no process for them, and no timer. A worker is used up only once it is
 ready, so queries that are given up at once cannot order workers faster than the template makes them.
@@ -30,6 +30,8 @@ from dwd.features.sql.ports import Sources
 from dwd.runtime.tasks import Tasks
 
 IDLE_SECONDS = 300.0
+SPARES = 2
+"""With two, the next worker starts after a query and does not compete with it."""
 START_SECONDS = 30.0
 """A template that has not made a worker in this time hangs, and is replaced."""
 KEPT_FREE_BYTES = 2 * GIB
@@ -128,14 +130,18 @@ class WorkerPool:
         except OSError as error:
             _log.error("cannot start a query process", reason=error.strerror)
             raise not_started() from None
-        if not self._spares:
-            with suppress(OSError):  # the next query forks for itself, and reports it
-                self._spares.append(template.fork(now))
+        self._order_spare(template, below=1)
         return template, worker
+
+    def _order_spare(self, template: Template, *, below: int) -> None:
+        if len(self._spares) < below and template is self._template:
+            with suppress(OSError):  # the next query forks for itself, and reports it
+                self._spares.append(template.fork(self._clock.monotonic()))
 
     def _give_back(self, template: Template, worker: Worker, run: Execution) -> None:
         if run.engaged or template is not self._template:
             template.discard(worker)
+            self._order_spare(template, below=SPARES)
         else:
             self._spares.appendleft(worker)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import pickle  # nosec B403 - for the order, which comes from the daemon
 import queue
+import select
 import socket
 import threading
 from collections.abc import Iterator, Sequence
@@ -16,7 +17,7 @@ from typing import NoReturn
 
 from dwd.base.errors import DwError
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import format_bytes
+from dwd.base.units import KIB, format_bytes
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import (
@@ -33,6 +34,8 @@ from dwd.features.sql.core.frames import (
 
 TEXT_CHARACTERS_MAX = 1500
 """A message, a hint and an origin are cut to this length, because DuckDB quotes whole values in its messages."""
+JOINED_BYTES_MAX = 16 * KIB
+"""A frame up to this size is sent in one call, so that the daemon is woken once."""
 _WHAT = {
     Kind.BATCH: "a row of the result",
     Kind.HEAD: "the column list of the result",
@@ -57,6 +60,9 @@ class Daemon:
         self._line = line
         for lane in lanes:
             self._lanes.put(lane)
+
+    def has_order(self) -> bool:
+        return bool(select.select([self._line], [], [], 0)[0])
 
     def order(self) -> WorkerTask:
         _, _, length = _header(self._line)
@@ -128,9 +134,9 @@ def _send(end: socket.socket, kind: Kind, payload: bytes | memoryview, number: i
             f"{_WHAT.get(kind, 'a part of the query')} is larger than {format_bytes(bytes_max)}",
             hint="request less data",
         )
-    end.sendall(HEADER.pack(kind, number, len(payload)))
-    if payload:
-        end.sendall(payload)
+    header = HEADER.pack(kind, number, len(payload))
+    for part in [header + payload] if len(payload) <= JOINED_BYTES_MAX else [header, payload]:
+        end.sendall(part)
 
 
 def _header(end: socket.socket) -> tuple[int, int, int]:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 
+import duckdb
+
 from dwd.base.json_form import to_json
+from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.frames import Findings, Kind, Protection, Ready
-from dwd.features.sql.core.statements import Dialect, Limits
+from dwd.features.sql.core.statements import Dialect, Limits, Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.watch import inspect
 from dwd.features.sql.worker import database, sandbox
@@ -23,6 +26,8 @@ from dwd.features.sql.worker.postgres.translation.translator import translated
 from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.spills import Spills
 from dwd.features.sql.worker.tables.binding import bind_tables
+
+_SAMPLE = Statement(text="SELECT count(*), sum((a * 2)::BIGINT) FROM read('bucket/*') WHERE b = 'c' AND d < 1")
 
 
 class WorkerState:
@@ -41,6 +46,8 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
     daemon, connection, limits = state.daemon, state.connection, Limits()
     try:
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
+        if not daemon.has_order():
+            _warm_up(connection)
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
@@ -58,6 +65,13 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
         answer(query, compiled(query))
     except Exception as error:  # noqa: BLE001 - the caller is told of every kind
         daemon.fail(*explained(error, limits))
+
+
+def _warm_up(connection: duckdb.DuckDBPyConnection) -> None:
+    """Makes a waiting worker copy now the pages of its template that every query writes to."""
+    inspect(_SAMPLE)
+    check(_SAMPLE, Catalogue())
+    connection.execute("SELECT count(*), sum(n * 2) FROM range(2) t(n) WHERE n::VARCHAR < ?", ["1"]).to_arrow_table()
 
 
 def compiled(query: Query) -> Compiled:

@@ -12,6 +12,8 @@ import socket
 from decimal import Decimal
 
 import duckdb
+import pyarrow as pa
+import pyarrow.parquet as pq
 
 from dwd.base.json_form import to_json
 from dwd.features.sql.core.catalogue import Catalogue
@@ -45,8 +47,15 @@ def preload() -> None:
     to_json(Found(files=()))
     to_json(Failed(kind="", code="", message="", hint="", fields={}))
     _rehearse()
+    _rehearse_parquet()
     gc.collect()
     gc.freeze()  # a collection in a worker would copy every page that holds an object
+
+
+def _rehearse_parquet() -> None:
+    written = pa.BufferOutputStream()
+    pq.write_metadata(pa.schema({"number": pa.int64(), "text": pa.string()}), written)
+    pq.read_metadata(pa.BufferReader(written.getvalue())).schema.to_arrow_schema()
 
 
 def _rehearse() -> None:
