@@ -140,9 +140,9 @@ class Gateway(Section):
         ge=0,
         le=64,
         description=(
-            "Number of worker processes. 0: the daemon serves S3 itself, which is best with up to two cores. auto: one "
-            "for every two cores, from four cores on and as far as memory allows. The "
-            "limits on S3 connections and concurrent requests are divided equally among workers."
+            "Number of worker processes. auto: one for every two cores, from four cores on and as far as memory "
+            "allows. 0: the daemon serves S3 itself. The limits on S3 connections and concurrent requests are divided "
+            "equally among workers."
         ),
     )
     worker_bytes_max: Size = Field(

@@ -36,8 +36,6 @@ PUT_BYTES_MAX = 512 * MIB
 STORED_BYTES, STORED_MAX = 256 * MIB, 256
 """Reads go round so many objects."""
 DELETED_KEYS = 1_000
-FILLING_BYTES_MAX = 48 * MIB
-"""A device with more than 64 MiB waiting answers SlowDown, and the client does not retry."""
 STORE_SECONDS_MAX = 600.0
 WIDTH_IN_FILES = 160
 
@@ -56,8 +54,7 @@ class Round:
 
 
 def fill(store: Store, prefix: str, size: int, count: int) -> None:
-    at_once = max(1, min(16, FILLING_BYTES_MAX // size))
-    load = {"verb": "put", "size": size, "concurrency": at_once, "seconds": STORE_SECONDS_MAX, "count": count}
+    load = {"verb": "put", "size": size, "concurrency": 16, "seconds": STORE_SECONDS_MAX, "count": count}
     if errors := store.ask(spread=True, bucket=BUCKET, prefix=prefix, **load).errors:
         sys.exit(f"{store.name} cannot store objects: {errors[0]}")
 

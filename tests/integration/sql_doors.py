@@ -18,6 +18,7 @@ from dwctl.context import read_cluster
 from dwctl.session import connected
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import sqlstate
+from dwd.features.sql.engine.pool import SPARES
 from tests.integration.harness import COMMAND_SECONDS, Cluster, until
 
 Row = list[str | None]
@@ -158,13 +159,13 @@ class Footprint:
     def __init__(self, cluster: Cluster, name: str = "n1") -> None:
         self._cluster, self._name = cluster, name
         self._daemon = int((cluster.root / name / "dwd.pid").read_text())
-        self._sockets = until("one worker waits", lambda: len(self.workers()) == 1 and self._sockets_now())
+        self._sockets = until("spare workers wait", lambda: len(self.workers()) == SPARES and self._sockets_now())
 
     def templates(self) -> list[int]:
         return [pid for pid in _children(self._daemon) if b"dwd.features.sql.worker" in _read(pid, "cmdline")]
 
     def workers(self) -> list[int]:
-        """Returns the processes of queries. One of them waits for the next query."""
+        """Returns the processes of queries. SPARES of them wait for the next queries."""
         return [pid for template in self.templates() for pid in _children(template)]
 
     def spills(self) -> list[Path]:
@@ -175,7 +176,7 @@ class Footprint:
 
         def look() -> bool:
             assert len(self.templates()) <= 1
-            assert len(self.workers()) <= 1, "a worker is left"
+            assert len(self.workers()) <= SPARES, "a worker is left"
             assert not self.spills(), "a temporary file is left"
             assert self._sockets_now() <= self._sockets, "a socket is left"
             return True

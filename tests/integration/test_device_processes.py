@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import resource
+import shutil
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +14,12 @@ from urllib.request import urlopen
 
 import pytest
 
+import dwd
 from dwd.base.units import MIB
 from dwd.runtime.processes import is_zombie, lock_holder, resident_bytes
-from tests.integration.clients import Anywhere, content
+from tests.integration.clients import Anywhere, client_at, content
 from tests.integration.harness import Cluster, until
+from tests.integration.install import Node
 
 pytestmark = pytest.mark.integration
 SIZE = 5 * MIB
@@ -124,6 +128,41 @@ def test_process_that_is_stopped_is_a_failed_device_until_it_is_replaced(store: 
     store.put("after")
     store.check("before", "after")
     assert {one["state"] for one in store.cluster.dwctl("node", "list").good().json["nodes"]} == {"up"}
+
+
+@pytest.mark.campaign
+def test_process_without_memory_loses_nothing_and_is_replaced(store: Store) -> None:
+    store.put("before")
+    first = store.processes()[0]
+    resource.prlimit(first, resource.RLIMIT_AS, (MIB, MIB))
+    keys = [f"k{number}" for number in range(16)]
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(store.put, keys))
+    until("the process is replaced", lambda: store.processes()[0] not in {0, first})
+    store.wait_active()
+    store.check("before", *keys)
+
+
+@pytest.mark.campaign
+def test_process_of_another_release_leaves_its_device_alone(tmp_path: Path) -> None:
+    node = Node(tmp_path / "a", extra="[blocks]\ndevice_processes = true\n", source=tmp_path / "tree")
+    shutil.copytree(Path(dwd.__file__).parent, tmp_path / "tree" / "dwd")
+    node.init()
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        s3 = client_at(node.s3_settings(), f"http://{node.s3}")
+        s3.create_bucket(Bucket="bkt")
+        s3.put_object(Bucket="bkt", Key="k", Body=content("k", SIZE))
+        version, lock = tmp_path / "tree/dwd/base/version.py", node.data / "devices/d0/lock"
+        version.write_text(version.read_text() + "# another build\n")
+        os.kill(lock_holder(lock), signal.SIGKILL)
+        until("the daemon has refused it", lambda: "a different version" in daemon.text())
+        assert "a different version" in node.dwctl("device", "list").good().json["devices"][0]["reason"]
+        assert not lock_holder(lock)
+        assert daemon.end() == 0
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        assert s3.get_object(Bucket="bkt", Key="k")["Body"].read() == content("k", SIZE)
 
 
 @pytest.mark.campaign

@@ -99,6 +99,28 @@ def test_every_worker_follows_policies_keys_and_the_keyring_at_once(node: Node) 
         assert metric(node, "dwd_gateway_passed_on_total", "PutBucketPolicy") == 3
 
 
+def test_worker_serves_an_audited_bucket_and_the_daemon_records_each_request_once(node: Node) -> None:
+    node.configure("[gateway]\nworkers = 1\n")
+
+    def records() -> list[tuple[str, str]]:
+        found = node.dwctl("audit", "query", "--bucket", "bkt", "--prefix", "k").good().json["records"]
+        return [(one["action"], one["outcome"]) for one in found]
+
+    with node.daemon() as daemon, closing(http.client.HTTPConnection(node.s3, timeout=60)) as connection:
+        node.wait_ready(daemon)
+        s3 = stocked(node)
+        node.dwctl("bucket", "set", "bkt", "--audit", "all").good()
+        s3.put_object(**OBJECT, Body=BODY)
+        assert s3.get_object(**OBJECT)["Body"].read() == BODY
+        assert statuses(node, "/bkt/other") == {403: 20}
+        assert metric(node, "dwd_gateway_passed_on_total", "Object") == 0
+        connection.request("PUT", signed(s3, "put_object"), BODY[:9], {"Content-Length": str(len(BODY))})
+        until("the worker has the request", lambda: workers(node)[0]["requests"])
+        os.kill(workers(node)[0]["pid"], signal.SIGKILL)
+        until("the upload is recorded", lambda: len(records()) >= 3)
+        assert records() == [("s3:PutObject", "ok"), ("s3:GetObject", "ok"), ("s3:PutObject", "failed")]
+
+
 def test_workers_speak_tls_keep_one_rate_and_die_with_their_daemon(node: Node, tmp_path: Path) -> None:
     certificate, key = self_signed(tmp_path)
     tls = f'[tls]\ns3_certificate = "{certificate}"\ns3_key = "{key}"\n'

@@ -18,6 +18,7 @@ from random import Random  # noqa: TID251 - contents, not decisions of the daemo
 import pytest
 
 from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.engine.pool import SPARES
 from dwd.features.sql.guard.watch import inspect
 from tests.fakes import lying_files
 from tests.integration.harness import until
@@ -373,7 +374,7 @@ def test_a_client_that_takes_no_rows_holds_no_worker_past_the_time_out(
     with set_to(target, "sql.timeout=5s"), door.send("select repeat('a', 1000) from range(1000000)") as rows:
         next(rows)
         until("it has ended", lambda: not target.rest("admin", "GET", "/sql/queries").json["queries"])
-        until("its worker is gone", lambda: len(footprint.workers()) <= 1)
+        until("its worker is gone", lambda: len(footprint.workers()) <= SPARES)
         assert state_of(outcome(rows)) == TIMEOUT
 
 
@@ -388,7 +389,7 @@ def test_a_hundred_queries_at_once_each_get_their_own_answer(target: Target, foo
             found.append(outcome(rows))
     assert [one for number, one in enumerate(found) if one != [[str(number)]] and state_of(one) != BUSY] == []
     assert sum(isinstance(one, list) for one in found) >= 50
-    assert most <= 2 * 4 + 1  # each slot may have one that ends and one that begins
+    assert most <= 2 * 4 + SPARES  # each slot may have one that ends and one that begins
 
 
 @pytest.mark.parametrize("name", ["rest", "postgres"])

@@ -42,7 +42,7 @@ from dwd.api.s3.socket_body import SocketBody
 from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable
+from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
 from dwd.base.slo.meter import SloMeter
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
@@ -265,7 +265,7 @@ class S3Server:
         request = request_of(head, operation, record)
         identity: Identity | None = None
         if self._main_server is not None:
-            with suppress(Unauthenticated):  # the daemon refuses it, and so counts it at once
+            with suppress(DwError):  # the daemon refuses it, and so counts and records it at once
                 identity = await self._authenticator.authenticate(head, record.sender, request)
             if identity is None or self._main_server.suspects(request):
                 return await self._main_server.carry_out(target, headers, body, record)

@@ -10,7 +10,7 @@ from typing import get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from dwd.base.units import format_bytes
-from dwd.runtime.config.values import Address
+from dwd.runtime.config.values import Address, Auto
 
 _KINDS: Mapping[object, str] = {
     tuple: "a list of host:port (comma-separated in an environment variable)",
@@ -45,6 +45,10 @@ def range_of(field: FieldInfo) -> str:
     if low is None:
         return "" if high is None else f"up to {_shown(high, field)}"
     return f"from {_shown(low, field)}" + ("" if high is None else f" to {_shown(high, field)}")
+
+
+def auto_of(field: FieldInfo) -> Auto | None:
+    return next((one for one in field.metadata if isinstance(one, Auto)), None)
 
 
 def is_size(field: FieldInfo) -> bool:

@@ -8,8 +8,10 @@ from enum import Enum
 from typing import Any
 
 from pydantic import BaseModel
+from pydantic.fields import FieldInfo
 
 from dwd.base.frozen import frozen
+from dwd.node.config.accepted import auto_of
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
 
@@ -43,8 +45,12 @@ def _rows(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
     for key, field in type(section).model_fields.items():
         value = getattr(section, key)
         hidden = is_secret((name, key)) and bool(value)
-        is_default = not field.is_required() and value == field.get_default(call_default_factory=True)
+        is_default = not field.is_required() and value == _default(field)
         yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _text(value), is_default=is_default)
+
+
+def _default(field: FieldInfo) -> object:
+    return auto.choose() if (auto := auto_of(field)) else field.get_default(call_default_factory=True)
 
 
 def _text(value: Any) -> str:

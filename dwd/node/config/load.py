@@ -63,6 +63,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     origins: dict[str, str] = {}
     faults += _override(tree, variables, origins)
     faults += _unknown(tree, Settings, ())
+    _choose_processes(tree)
     settings, refused = _validate(tree, origins)
     faults += refused
     wrong = {fault.path.partition(" ")[0] for fault in faults}
@@ -140,6 +141,15 @@ def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> li
             holder[key] = value
             origins[f"{section}.{key}"] = variable
     return faults
+
+
+def _choose_processes(tree: Tree) -> None:
+    """Only a daemon uses the machine's cores by default. `Settings()` is the same on every machine."""
+    gateway, blocks = tree.setdefault("gateway", {}), tree.setdefault("blocks", {})
+    if not isinstance(gateway, dict) or not isinstance(blocks, dict):
+        return
+    if str(gateway.setdefault("workers", "auto")).lower() == "auto":
+        blocks.setdefault("device_processes", "auto")
 
 
 def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:

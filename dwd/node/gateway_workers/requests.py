@@ -30,7 +30,7 @@ _UNSEEN = counter(
 
 
 class FinishedRequests:
-    """The requests that a worker has finished since the last heartbeat. `add` is the worker's only observer."""
+    """The requests that a worker has finished since the last heartbeat."""
 
     def __init__(self) -> None:
         self._waiting = deque[tuple[object, ...]]()
@@ -57,6 +57,26 @@ def decode_finished(encoded: bytes) -> Iterator[Request]:
         told = dict(zip(_FIELDS, values, strict=True))
         whole = Request(door=Interface.S3, id=told["id"]) if is_part else None
         yield Request(door=Interface.S3, effect=Effect(effect), sample=bytes.fromhex(sample), whole=whole, **told)
+
+
+def encode_request(request: Request) -> bytes:
+    """Returns all that a check may look at. Hazard: the headers and the query hold secrets."""
+    rest = {"headers": dict(request.headers), "query": dict(request.query), "signature_v2": request.signature_v2}
+    return json.dumps([_values(request), request.effect, rest]).encode()
+
+
+def decode_request(encoded: bytes) -> Request:
+    values, effect, rest = json.loads(encoded)
+    return Request(door=Interface.S3, effect=Effect(effect), **dict(zip(_FIELDS, values, strict=True)), **rest)
+
+
+def encode_outcome(request: Request) -> bytes:
+    return json.dumps([request.code, request.refused, request.size, request.version, request.sample.hex()]).encode()
+
+
+def apply_outcome(request: Request, encoded: bytes) -> None:
+    request.code, refused, request.size, request.version, sample = json.loads(encoded)
+    request.refused, request.sample = request.refused or refused, bytes.fromhex(sample)
 
 
 def is_suspect(request: Request, suspects: frozenset[str]) -> bool:

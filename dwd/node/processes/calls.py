@@ -4,7 +4,7 @@
     answer     [0][payload] or [1][an error, as dwd.base.wire has it]; in front of either may stand
                [2][length u32][spans, as dwd.runtime.observability.tracing has them]
 
-The subject is a group, or the number of a request that was passed on. Each direction has its own pair of sockets.
+The subject is a group, or the number of a request. Each direction has its own pair of sockets.
 """
 
 from __future__ import annotations
@@ -64,9 +64,11 @@ class Verb(IntEnum):
     BREAK_BODY = auto()
     DROP = auto()
     METHOD = auto()
+    ADMIT = auto()
+    RELEASE = auto()
 
 
-_CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT})
+_CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})
 _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
 """The calls that are traced. A read round serves many requests, and what is passed on takes many calls."""
 

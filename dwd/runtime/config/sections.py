@@ -302,8 +302,8 @@ class Blocks(Section):
         default=False,
         description=(
             "Run each device in a process of its own, for machines with many cores. auto: on machines where "
-            "[gateway] workers = auto starts any. The limits of [gateway] on a worker's "
-            "memory and silence apply to these processes too."
+            "[gateway] workers = auto starts any. If workers is a number, the default is false. The limits of "
+            "[gateway] on a worker's memory and silence apply to these processes too."
         ),
     )
     reserve_percent: float = Field(

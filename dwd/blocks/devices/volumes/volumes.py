@@ -112,10 +112,6 @@ class Volumes:
     def overlay_rows(self) -> int:
         return len(self._overlay)
 
-    @property
-    def queued_bytes(self) -> int:
-        return self._writer.queued_bytes if self._writer is not None else 0
-
     def put(self, fragments: Sequence[tuple[FragmentKey, Buffer, Buffer]]) -> asyncio.Future[Sequence[Position]]:
         """Append (key, encoded head, bytes); the future is done when all are durable. Raises Busy, StorageFailed."""
         if len(self._overlay) >= OVERLAY_ROWS_MAX:

@@ -14,6 +14,7 @@ from dwd.meta import codec
 from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.proposer import EXPIRED
 from dwd.net.middleware.chain import Middleware
+from dwd.node.gateway_workers.daemon.checked_requests import CheckedRequests
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
 from dwd.node.gateway_workers.local_socket import PassLocal
 from dwd.node.gateway_workers.messages import AGE, ROUND, DaemonState, WorkerReport
@@ -52,6 +53,7 @@ class WorkerRpcHandler:
             Verb.ANSWER: self._answer,
             Verb.CONFIRM: self._confirm,
             **ForwardedRequests(self._server, tasks).handlers(),
+            **CheckedRequests(self._middleware, tasks).handlers(),
         }
 
     def watch_routes(self, changed: Callable[[], None]) -> Callable[[], None]:

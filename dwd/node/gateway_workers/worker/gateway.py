@@ -20,7 +20,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.quorum_watch import until_quorum_is_lost
 from dwd.meta.store.guest import GuestDatabases
 from dwd.net.http.reloading_tls import tls_for
-from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
@@ -29,9 +29,9 @@ from dwd.node.context import ProcessContext
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.local_socket import LocalDialer
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
-from dwd.node.gateway_workers.requests import FinishedRequests
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
+from dwd.node.gateway_workers.worker.middleware import WorkerMiddleware
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.identity.keyring import KeyringSync
 from dwd.node.objects import block_store, open_objects
@@ -80,7 +80,7 @@ class Gateway:
         self._triage = Triage(self._meta.view, self._databases)
         self._tally = IncrementTracker()
         self._forwarder = Forwarder(line, tasks, self._is_plain)
-        self._finished = FinishedRequests()
+        self._middleware = WorkerMiddleware(line, tasks, self._is_checked)
         self._accepting = self._leaving = False
 
     async def open(self, stack: AsyncExitStack) -> Handlers:
@@ -106,15 +106,13 @@ class Gateway:
         upkeep.add(TrimWorker())
         if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
             upkeep.add(tls)
-        middleware = Middleware()
-        middleware.observers.append(self._finished.add)
         self._server = S3Server(
             ObjectService(context),
             ControlCredentials(meta.view, meta.freshness, process.keyring),
             process.clock,
             gateway_options(settings, self._config.connections, tls, among=settings.gateway.workers),
             self._forwarder,
-            middleware,
+            self._middleware,
         )
         self._server.admission = ListenerState(process.identity.node_id, meta.view.topology_or_none).admission
         return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain}
@@ -131,6 +129,9 @@ class Gateway:
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
         self._daemon.catch_up()
         return self._triage.is_plain(head, operation)
+
+    def _is_checked(self, request: Request) -> bool:
+        return self._triage.is_checked(request.bucket, request.effect)
 
     async def _heartbeat(self, call: IpcCall) -> bytes:
         if call.payload:
@@ -152,9 +153,9 @@ class Gateway:
             log_lines=lines,
             traffic=traffic,
             counts=self._server.meter.take(),
-            requests=self._finished.take(),
+            requests=self._middleware.finished.take(),
             silent=silent,
-            more=bool(store.reports or store.leftovers or self._finished) or full,
+            more=bool(store.reports or store.leftovers or self._middleware.finished) or full,
             active=self._server.active,
             leaving=self._leaving,
         ).encode()

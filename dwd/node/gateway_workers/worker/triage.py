@@ -1,5 +1,4 @@
-"""Decides which requests a worker carries out itself: the frequent ones that need no other region, no backup, no
-check and no record in the audit trail.
+"""Decides which requests a worker carries out itself: the frequent ones that need no other region and no backup.
 
 Invariant: where a bucket changes after this decision, the request meets a port that is not plugged in and is told to
 try again. It is never answered at a weaker level.
@@ -10,7 +9,6 @@ from __future__ import annotations
 from dwd.api.points import GUARDED_BUCKETS
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
-from dwd.api.s3.middleware import EFFECTS
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation
@@ -46,6 +44,9 @@ FREQUENT = frozenset(
     }
 )
 _DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
+_CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
+"""Only their bodies tell who asks, or for which keys."""
+_LOOKS = frozenset({Effect.READ, Effect.LIST})
 
 
 class Triage:
@@ -64,7 +65,7 @@ class Triage:
             if row is None or row.state is not BucketState.ACTIVE or self.are_running():
                 return False
             asks_backup = row.object_lock and operation in _DELETIONS and self._view.has_records(ATTEMPT_KIND)
-            if asks_backup or self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
+            if asks_backup or (operation in _CHECKED_LATE and self.is_checked(row.name, Effect.WRITE)):
                 return False
             federation = self._view.federation()
             if federation is not None and other_home(head.query.get("uploadId", ""), federation):
@@ -72,6 +73,11 @@ class Triage:
             return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
         except DwError:
             return False
+
+    def is_checked(self, bucket: str, effect: Effect) -> bool:
+        """Returns whether the daemon has to check or record the access."""
+        level = self._levels.of(self._view.topology(), bucket)
+        return level > (Audit.WRITES if effect in _LOOKS else Audit.OFF) or is_guarded(self._view, bucket)
 
     def are_running(self) -> bool:
         jobs = self._view.live_jobs()
@@ -89,10 +95,6 @@ class Triage:
 
     async def has_unplaced(self, *_: object, **__: object) -> bool:
         return await self.cover()
-
-    def _is_audited(self, bucket: str, operation: Operation) -> bool:
-        level = self._levels.of(self._view.topology(), bucket)
-        return level > (Audit.WRITES if EFFECTS[operation] in {Effect.READ, Effect.LIST} else Audit.OFF)
 
     def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
         view, settings = self._view, self._view.replication(row.name)

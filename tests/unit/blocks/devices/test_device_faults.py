@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import shutil
@@ -16,12 +17,14 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, NotFound, StorageFailed, Unavailable
 from dwd.base.ids import DeviceId
+from dwd.base.units import MIB
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
 from dwd.blocks.devices.marker import MARKER, format_device, read_marker
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
+from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.faulty_files import FaultyFiles
 from tests.fakes.manual_clock import ManualClock
@@ -39,7 +42,7 @@ class Rig:
     pool: ThreadPoolExecutor
     failures: list[tuple[DeviceId, DwError]]
 
-    async def open(self) -> Device:
+    async def open(self, volume_bytes: int = MIB) -> Device:
         device = Device(
             files=self.files,
             path=self.path,
@@ -48,7 +51,10 @@ class Rig:
             clock=self.clock,
             on_failed=lambda device, error: self.failures.append((device, error)),
             options=DeviceOptions(
-                volume_bytes=1 << 20, allocate_bytes=1 << 17, reserve_share=0.0, scratch=self.path.parent / "scratch"
+                volume_bytes=volume_bytes,
+                allocate_bytes=1 << 17,
+                reserve_share=0.0,
+                scratch=self.path.parent / "scratch",
             ),
         )
         await device.open()
@@ -56,12 +62,12 @@ class Rig:
 
 
 @asynccontextmanager
-async def rig(tmp_path: Path) -> AsyncIterator[tuple[Rig, Device]]:
+async def rig(tmp_path: Path, volume_bytes: int = MIB) -> AsyncIterator[tuple[Rig, Device]]:
     files = FaultyFiles(OsFiles())
     format_device(files, tmp_path / "d", CLUSTER, SeededRng(1))
     with ThreadPoolExecutor(2) as pool:
         made = Rig(files, tmp_path / "d", ManualClock(), pool, [])
-        device = await made.open()
+        device = await made.open(volume_bytes)
         try:
             yield made, device
         finally:
@@ -378,3 +384,12 @@ async def test_sound_fragments_are_kept_and_bad_ones_told_of_when_a_damaged_volu
         assert again.lost_places == 0
         assert await holds(again, 1, *range(3, 25))
         await again.close()
+
+
+async def test_writes_beyond_the_queue_of_the_journal_wait_for_their_turn(tmp_path: Path) -> None:
+    async with rig(tmp_path, volume_bytes=32 * MIB) as (_, device):
+        data = bytes(4 * MIB)
+        numbers = range(1, QUEUE_BYTES_MAX // len(data) + 3)
+        await put(device, 100)
+        await asyncio.gather(*(put(device, number, data=data) for number in numbers))
+        assert [len((await device.get(key(number), 0, len(data))).content) for number in numbers] == [len(data)] * 18

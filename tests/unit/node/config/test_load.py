@@ -262,3 +262,5 @@ def test_auto_starts_processes_as_far_as_cores_and_memory_allow(monkeypatch, wri
     monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda _: gib << 30)
     settings = load(write('[gateway]\nworkers = "Auto"\n'), {"DWD_BLOCKS_DEVICE_PROCESSES": "auto"})
     assert (settings.gateway.workers, settings.blocks.device_processes) == (workers, workers > 0)
+    assert load(None, {}) == settings
+    assert not load(None, {"DWD_GATEWAY_WORKERS": "2"}).blocks.device_processes

@@ -1,0 +1,57 @@
+"""Runs the daemon's middleware for the requests that one worker carries out on audited or checked buckets.
+
+Invariant: the observers see each such request once, also if its worker dies.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.net.middleware.chain import BROKEN_OFF, Middleware
+from dwd.net.middleware.request import Request
+from dwd.node.gateway_workers.requests import apply_outcome, decode_request
+from dwd.node.processes.calls import Handlers, IpcCall, Verb
+from dwd.runtime.tasks import Tasks
+
+OPEN_MAX = 100_000
+"""No worker has more requests in progress, so the oldest beyond this has lost its last call."""
+
+
+class CheckedRequests:
+    """Lives as long as its worker, which ends with `tasks`."""
+
+    def __init__(self, middleware: Middleware, tasks: Tasks) -> None:
+        self._middleware = middleware
+        self._open: dict[int, Request] = {}
+        tasks.spawn(asyncio.Event().wait(), name="checked requests").add_done_callback(lambda _: self._break_off(0))
+
+    def handlers(self) -> Handlers:
+        return {Verb.ADMIT: self._admit, Verb.RELEASE: self._release}
+
+    async def _admit(self, call: IpcCall) -> bytes:
+        self._open[call.subject] = request = decode_request(call.payload)
+        self._break_off(OPEN_MAX)
+        await self._middleware.screen(request)
+        await self._middleware.admit(request)
+        return b""
+
+    async def _release(self, call: IpcCall) -> bytes:
+        if (request := self._open.pop(call.subject, None)) is None:
+            raise Unavailable("gateway.request_over", "the daemon abandoned the request", hint="retry the request")
+        try:
+            apply_outcome(request, call.payload)
+            if request.code != BROKEN_OFF:
+                await self._middleware.release(request)
+        except DwError as error:
+            request.fail(error)
+            raise
+        finally:
+            self._middleware.finish(request)
+        return b""
+
+    def _break_off(self, kept: int) -> None:
+        while len(self._open) > kept:
+            request = self._open.pop(next(iter(self._open)))
+            request.code = BROKEN_OFF
+            self._middleware.finish(request)
