@@ -8,11 +8,16 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import mmap
+import os
 import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from dwd.base.units import MIB
+
+NO_MEMORY = os.EX_OSERR
+SPARE_BYTES = 32 * MIB
 POLL_SECONDS = 0.05
 _LISTENING = "0A"
 _SET_PARENT_DEATH_SIGNAL = 1
@@ -71,6 +76,14 @@ def is_zombie(process: int) -> bool:
         return Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
     except OSError:
         return False
+
+
+def exit_without_memory() -> None:
+    """Ends this process if the kernel refuses it more memory, because its threads would fail in unforeseen places."""
+    try:
+        mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
+    except (OSError, MemoryError):
+        os._exit(NO_MEMORY)
 
 
 def die_with_parent() -> None:

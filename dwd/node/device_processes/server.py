@@ -19,6 +19,7 @@ from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Stat
 from dwd.node.processes.calls import CALL_SECONDS, IpcClient
 from dwd.node.processes.methods import invoke
 from dwd.runtime.observability.increments import IncrementTracker
+from dwd.runtime.processes import exit_without_memory
 from dwd.runtime.worker import Progress
 
 FINDINGS_MAX = 1_000
@@ -102,6 +103,7 @@ class DeviceServer:
         self._has_new_purge = True
 
     def _status(self) -> Status:
+        exit_without_memory()  # or a write that failed for lack of it would count against the disk
         if (device := self._device) is None:
             return Status()
         return Status(

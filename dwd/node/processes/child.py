@@ -17,6 +17,7 @@ from dwd.base.errors import DwError
 from dwd.base.exits import Exit
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.processes.calls import IpcClient, Verb
+from dwd.runtime.processes import NO_MEMORY
 
 LAST_HEARTBEAT_SECONDS = 5.0
 EXIT_SECONDS = 2.0
@@ -49,6 +50,8 @@ class ChildProcess(ABC):
         code = await _exit_code(self._process)
         if code is None:
             return "did not respond to a heartbeat"
+        if code == NO_MEMORY:
+            return "ran out of memory"
         if code == Exit.CONFLICT:
             return "runs a different version than the daemon: restart the daemon to finish the upgrade"
         return (

@@ -43,6 +43,7 @@ from dwd.regions.failover.isolation import Isolation
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.observability.increments import IncrementTracker
 from dwd.runtime.os_files import OsFiles
+from dwd.runtime.processes import exit_without_memory
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 
@@ -134,6 +135,7 @@ class Gateway:
         return self._triage.is_checked(request.bucket, request.effect)
 
     async def _heartbeat(self, call: IpcCall) -> bytes:
+        exit_without_memory()
         if call.payload:
             self._learn(DaemonState.model_validate_json(call.payload))
         self._daemon.catch_up()
