@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from dwd.base.limits import PROCESS_BYTES
+from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES
 from dwd.runtime import portable
 
 ROOT = Path("/")
@@ -32,6 +32,12 @@ def suitable_workers(root: Path = ROOT) -> int:
     usable = int(cores(root))
     count = min(usable // 2, memory_bytes(root) // 2 // PROCESS_BYTES, WORKERS_MAX)
     return count if usable >= CORES_MIN and count > 1 else 0
+
+
+def suits_device_processes(devices: int, root: Path = ROOT) -> bool:
+    """Returns whether the machine has cores for workers, and memory for the devices' processes beside them."""
+    workers = suitable_workers(root)
+    return workers > 0 and (1 + workers) * PROCESS_BYTES + devices * DEVICE_PROCESS_BYTES <= memory_bytes(root)
 
 
 def kernel_text(path: Path) -> str:

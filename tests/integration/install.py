@@ -25,7 +25,8 @@ class Node:
         self.configure(extra)
 
     def configure(self, extra: str = "") -> None:
-        extra += "" if "[gateway]" in extra else "\n[gateway]\nworkers = 0\n"  # the same on every machine
+        if "[gateway]" not in extra and self.source is None:
+            extra += "\n[gateway]\nworkers = 0\n"  # the same on every machine
         self.config.write_text(
             f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"\nidentity_dir = "{self.identity}"\n'
             f'zone = "z-{self.name}"\n'

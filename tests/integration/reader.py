@@ -93,6 +93,7 @@ class Machines:
             self.path(machine, "/var/lib/dwd").mkdir(parents=True)
             places = '[node]\ndata_dir = "/var/lib/dwd/data"\nidentity_dir = "/var/lib/dwd/identity"\n'
             settings = settings.replace("[node]\n", places) + "\n[blocks]\nlayout_settle_seconds = 0.5\n"
+            settings += "[gateway]\nworkers = 0\n"
         with file.open("a") as stream:
             stream.write("\n" + self._turned(machine, settings))
 

@@ -77,7 +77,11 @@ def test_bucket_refuses_plain_http_and_what_cannot_be_tried_is_not_assessed(clus
 
 
 @pytest.mark.campaign
-def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeCluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_bucket_under_hipaa_from_enabling_to_a_violation(
+    make_cluster: MakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workers: str
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", workers)
     cluster = with_tls(make_cluster, tmp_path, 3)
     keys, dwctl = cluster.document["s3"], cluster.dwctl
     s3, plain = client_at(keys, keys["endpoints"][2]), client_at(keys, keys["endpoint"].replace("https", "http"))

@@ -88,6 +88,7 @@ prometheusRule:
 
 # required: no two nodes share a machine. preferred: nodes may share a machine (for testing only).
 antiAffinity: required
+# The limits decide how many processes a node starts (docs/how-to/serve-s3.md#use-more-cores).
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}

@@ -31,12 +31,18 @@ def process(root: Path = ROOT) -> Process:
         descriptors_limit=limit,
         descriptors_open=used,
         memory_limit=memory_bytes(root),
-        resident=_kibibytes(status, "VmRSS") * KIB,
+        resident=sum(_kibibytes(one, "VmRSS") for one in (status, *_children(root))) * KIB,
         swapped=_kibibytes(status, "VmSwap") * KIB,
         cores=cores(root),
         boot=kernel_text(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )
+
+
+def _children(root: Path) -> list[str]:
+    """Returns the status of each worker and device process, which count against the daemon's memory limit."""
+    numbers = kernel_text(root / f"proc/self/task/{os.getpid()}/children").split()
+    return [kernel_text(root / "proc" / number / "status") for number in numbers]
 
 
 def disk(path: Path, root: Path = ROOT) -> Disk:

@@ -47,8 +47,8 @@ def range_of(field: FieldInfo) -> str:
     return f"from {_shown(low, field)}" + ("" if high is None else f" to {_shown(high, field)}")
 
 
-def auto_of(field: FieldInfo) -> Auto | None:
-    return next((one for one in field.metadata if isinstance(one, Auto)), None)
+def is_automatic(field: FieldInfo) -> bool:
+    return any(isinstance(one, Auto) for one in field.metadata)
 
 
 def is_size(field: FieldInfo) -> bool:

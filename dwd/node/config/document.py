@@ -11,7 +11,7 @@ from pathlib import Path
 from pydantic.fields import FieldInfo
 
 from dwd.base.units import KIB, format_bytes
-from dwd.node.config.accepted import auto_of, is_size, range_of
+from dwd.node.config.accepted import is_automatic, is_size, range_of
 from dwd.node.config.load import ENV_PREFIX, sections_of
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.sections import Device
@@ -66,7 +66,7 @@ def _explained(field: FieldInfo) -> str:
 def _shown(key: str, field: FieldInfo) -> str:
     if key in _EXAMPLES:
         return _EXAMPLES[key]
-    value = "auto" if auto_of(field) else field.default
+    value = "auto" if is_automatic(field) else field.default
     if is_size(field) and value % KIB == 0 and value:
         return json.dumps(format_bytes(value).replace(" ", ""))
     if isinstance(value, Enum):

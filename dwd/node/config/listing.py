@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from enum import Enum
 from typing import Any
 
 from pydantic import BaseModel
-from pydantic.fields import FieldInfo
 
 from dwd.base.frozen import frozen
-from dwd.node.config.accepted import auto_of
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
+from dwd.runtime.resources import suitable_workers, suits_device_processes
 
 HIDDEN = "(set, not shown)"
 
@@ -30,7 +30,14 @@ class SettingRow:
 
 def listing(settings: Settings) -> tuple[SettingRow, ...]:
     """Lists every key, in the order of the settings file."""
-    return tuple(row for name in sections_of(Settings) for row in _section(name, getattr(settings, name)))
+    workers = suitable_workers()
+    has_processes = settings.gateway.workers == workers and suits_device_processes(len(settings.devices))
+    chosen = {("gateway", "workers"): _text(workers), ("blocks", "device_processes"): _text(has_processes)}
+    rows = (row for name in sections_of(Settings) for row in _section(name, getattr(settings, name)))
+    return tuple(
+        replace(row, is_default=row.value == chosen[row.section, row.key]) if (row.section, row.key) in chosen else row
+        for row in rows
+    )
 
 
 def _section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterator[SettingRow]:
@@ -45,12 +52,8 @@ def _rows(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
     for key, field in type(section).model_fields.items():
         value = getattr(section, key)
         hidden = is_secret((name, key)) and bool(value)
-        is_default = not field.is_required() and value == _default(field)
+        is_default = not field.is_required() and value == field.get_default(call_default_factory=True)
         yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _text(value), is_default=is_default)
-
-
-def _default(field: FieldInfo) -> object:
-    return auto.choose() if (auto := auto_of(field)) else field.get_default(call_default_factory=True)
 
 
 def _text(value: Any) -> str:

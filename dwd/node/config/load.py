@@ -24,6 +24,7 @@ from dwd.node.config.accepted import broken_rule
 from dwd.node.config.faults import Fault, refuse
 from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
 from dwd.node.config.settings import Settings, relations
+from dwd.runtime.resources import suits_device_processes
 
 ENV_PREFIX = "DWD_"
 ENV_CONFIG = "DWD_CONFIG"
@@ -150,6 +151,8 @@ def _choose_processes(tree: Tree) -> None:
         return
     if str(gateway.setdefault("workers", "auto")).lower() == "auto":
         blocks.setdefault("device_processes", "auto")
+    if str(blocks.get("device_processes")).lower() == "auto" and isinstance(devices := tree.get("device"), list):
+        blocks["device_processes"] = suits_device_processes(len(devices))
 
 
 def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:

@@ -71,11 +71,12 @@ def decode_request(encoded: bytes) -> Request:
 
 
 def encode_outcome(request: Request) -> bytes:
-    return json.dumps([request.code, request.refused, request.size, request.version, request.sample.hex()]).encode()
+    outcome = request.code, request.refused, request.unproven, request.size, request.version
+    return json.dumps([*outcome, request.sample.hex()]).encode()
 
 
 def apply_outcome(request: Request, encoded: bytes) -> None:
-    request.code, refused, request.size, request.version, sample = json.loads(encoded)
+    request.code, refused, request.unproven, request.size, request.version, sample = json.loads(encoded)
     request.refused, request.sample = request.refused or refused, bytes.fromhex(sample)
 
 

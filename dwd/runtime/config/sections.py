@@ -13,7 +13,7 @@ from dwd.base import limits
 from dwd.base.balance import Strategy
 from dwd.base.units import GIB, KIB, MIB
 from dwd.runtime.config.values import Address, Auto, Label, Name, RegionProxy, Size, typed_value
-from dwd.runtime.resources import suitable_workers
+from dwd.runtime.resources import suits_device_processes
 
 
 class Section(BaseModel):
@@ -298,12 +298,12 @@ class Raft(Section):
 class Blocks(Section):
     """Object data on the devices."""
 
-    device_processes: Annotated[bool, Auto(lambda: suitable_workers() > 0)] = Field(
+    device_processes: Annotated[bool, Auto(lambda: suits_device_processes(1))] = Field(
         default=False,
         description=(
             "Run each device in a process of its own, for machines with many cores. auto: on machines where "
-            "[gateway] workers = auto starts any. If workers is a number, the default is false. The limits of "
-            "[gateway] on a worker's memory and silence apply to these processes too."
+            "[gateway] workers = auto starts any, if memory allows. If workers is a number, the default is false. "
+            "The limits of [gateway] on a worker's memory and silence apply to these processes too."
         ),
     )
     reserve_percent: float = Field(

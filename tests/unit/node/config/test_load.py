@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound, StorageFailed
+from dwd.node.config.listing import listing
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 
@@ -263,4 +264,9 @@ def test_auto_starts_processes_as_far_as_cores_and_memory_allow(monkeypatch, wri
     settings = load(write('[gateway]\nworkers = "Auto"\n'), {"DWD_BLOCKS_DEVICE_PROCESSES": "auto"})
     assert (settings.gateway.workers, settings.blocks.device_processes) == (workers, workers > 0)
     assert load(None, {}) == settings
-    assert not load(None, {"DWD_GATEWAY_WORKERS": "2"}).blocks.device_processes
+    assert all(row.is_default for row in listing(settings))
+    numbered = load(None, {"DWD_GATEWAY_WORKERS": "1"})
+    assert [row.key for row in listing(numbered) if not row.is_default] == ["workers"]
+    assert not numbered.blocks.device_processes
+    many = load(write("".join(f'[[device]]\npath = "/srv/{number}"\n' for number in range(12))), {})
+    assert many.blocks.device_processes == (workers > 0 and gib > 3)
