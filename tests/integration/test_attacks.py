@@ -68,6 +68,18 @@ def test_every_step_is_stopped_and_alerted_and_lockouts_outlast_a_restart(make_c
 
 
 @pytest.mark.campaign
+def test_gateway_worker_refuses_a_locked_key_as_soon_as_its_daemon_does(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    attack = attack_on(make_cluster(1))
+    _, key = attack.employ("ann")
+    path = f"/{attack.fill(key, 0)}/k"
+    assert any(attack.send(THIEF, key.guessed()).is_lockout for _ in range(100_000))
+    assert attack.send(THIEF, key, "PUT", path, b"x").is_lockout
+
+
+@pytest.mark.campaign
 def test_ransomware_sweeps_and_guessed_tokens_are_stopped_beside_a_gateway_worker(
     make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:

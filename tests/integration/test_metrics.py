@@ -75,7 +75,7 @@ def test_nodes_serve_the_golden_signals_with_the_labels_that_are_declared(cluste
 
 def test_node_serves_the_standard_metrics_of_its_process(cluster: Cluster) -> None:
     samples = [one for family in families(cluster, "n1").values() for one in family.samples]
-    value = {one.name: one.value for one in samples}
+    value = {one.name: one.value for one in samples if "gateway_worker" not in one.labels}
     for standard, ours in {
         "process_resident_memory_bytes": "dwd_process_memory_bytes",
         "process_open_fds": "dwd_process_descriptors_open",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Unauthenticated
@@ -29,6 +29,7 @@ class LockoutFilter:
         self._rates = _rates(policy)
         self._next_end_ms = math.inf
         self.suspects: frozenset[str] = frozenset()
+        self.on_follow: Callable[[frozenset[str]], None] = lambda _: None
 
     def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
         """Loads the current policy, lockouts and allow-list of the control group."""
@@ -38,6 +39,7 @@ class LockoutFilter:
         self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
         self.suspects = frozenset(one.subject.credential for one in held if one.subject.credential)
         self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
+        self.on_follow(self.suspects)
 
     def has_lapsed(self) -> bool:
         """Returns whether a lockout has expired since `follow`. It no longer applies, but its key stays a suspect."""

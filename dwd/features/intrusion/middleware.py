@@ -53,7 +53,8 @@ class IntrusionMiddleware:
         middleware.checks.append(self.check)
         middleware.masks.append(lambda request: lockouts.mask(request.credential, request.address))
         middleware.observers.insert(0, self.observe)  # it sees a request before the audit hook does
-        middleware.suspects.append(lambda: lockouts.suspects)
+        lockouts.on_follow = middleware.suspects.set
+        middleware.suspects.set(lockouts.suspects)
 
     def screen(self, request: Request) -> None:
         if request.credential in self._filter.suspects:

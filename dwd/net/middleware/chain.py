@@ -46,6 +46,20 @@ class AuditHook(Protocol):
         ...
 
 
+class Suspects:
+    """The addresses, networks, credentials and callers whose requests gateway workers must forward to the daemon."""
+
+    def __init__(self) -> None:
+        self.names: frozenset[str] = frozenset()
+        self.generation = 0
+        self.on_change: Callable[[], None] = lambda: None
+
+    def set(self, names: frozenset[str]) -> None:
+        if names != self.names:
+            self.names, self.generation = names, self.generation + 1
+            self.on_change()
+
+
 class Middleware:
     """The middleware chain of one process. An empty chain admits every request."""
 
@@ -63,10 +77,7 @@ class Middleware:
         """They run last, and only for administrative requests."""
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused."""
-        self.suspects: list[Callable[[], frozenset[str]]] = []
-        """Each tells the addresses, networks, credentials and callers whose requests its checks want to see. Gateway
-        workers run no checks, and pass those requests on to the daemon.
-        """
+        self.suspects = Suspects()
         self.witness: AuditHook | None = None
 
     async def screen(self, request: Request) -> None:

@@ -66,7 +66,9 @@ def _explained(field: FieldInfo) -> str:
 def _shown(key: str, field: FieldInfo) -> str:
     if key in _EXAMPLES:
         return _EXAMPLES[key]
-    value = "auto" if is_automatic(field) else field.default
+    if is_automatic(field):
+        return json.dumps("auto")
+    value = field.default
     if is_size(field) and value % KIB == 0 and value:
         return json.dumps(format_bytes(value).replace(" ", ""))
     if isinstance(value, Enum):

@@ -1,6 +1,7 @@
 """Shared-memory counters with which the daemon signals changes in the control group to its workers.
 
-    [number of the live control database u64] then for each `Part` [change count u64], in native order
+    [number of the live control database u64] then for each `Part` [change count u64], then
+    [generation of the suspects u64], in native order
 
 Invariant: a change is counted here before its command is answered. So every worker rejects a key that was revoked
 through this node from the next request on, without waiting for a message.
@@ -16,7 +17,7 @@ from dwd.meta.core.control.state import Part
 from dwd.runtime import portable
 
 _PLACES = {part: place for place, part in enumerate(Part, 1)}
-_BYTES = 8 * (1 + len(_PLACES))
+_BYTES = 8 * (2 + len(_PLACES))
 
 
 class ChangeCounters:
@@ -35,17 +36,20 @@ class ChangeCounters:
             for part in parts:
                 self._numbers[_PLACES[part]] += 1
 
+    def post_suspects(self, generation: int) -> None:
+        self._numbers[-1] = generation
+
     def close(self) -> None:
         os.close(self.descriptor)
 
 
 class CounterReader:
-    """A worker's side. `live` is the number of the control database at the last call of `look`."""
+    """A worker's side. `live`, the number of the control database, and `suspects_generation` are as of `look`."""
 
     def __init__(self, descriptor: int) -> None:
         self._memory = mmap.mmap(descriptor, _BYTES, access=mmap.ACCESS_READ)
         self._seen = bytes(_BYTES)
-        self.live = 0
+        self.live = self.suspects_generation = 0
 
     def look(self) -> frozenset[Part] | None:
         """Returns what changed since the last look, or None."""
@@ -53,5 +57,5 @@ class CounterReader:
         if shown == self._seen:
             return None
         before, now = memoryview(self._seen).cast("Q"), memoryview(shown).cast("Q")
-        self._seen, self.live = shown, now[0]
+        self._seen, self.live, self.suspects_generation = shown, now[0], now[-1]
         return frozenset(part for part, at in _PLACES.items() if before[at] != now[at] or before[0] != now[0])

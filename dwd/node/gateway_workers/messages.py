@@ -69,6 +69,7 @@ class DaemonState(_Message):
     objectives: tuple[Objective, ...] = ()
     suspects: frozenset[str] = frozenset()
     """The callers whose requests must be forwarded to the daemon."""
+    suspects_generation: int = 0
 
 
 class WorkerReport(_Message):

@@ -54,7 +54,7 @@ def preload() -> None:
 
 def _rehearse_parquet() -> None:
     written = pa.BufferOutputStream()
-    pq.write_metadata(pa.schema({"number": pa.int64(), "text": pa.string()}), written)
+    pq.write_metadata(pa.schema({"text": pa.string()}), written)
     pq.read_metadata(pa.BufferReader(written.getvalue())).schema.to_arrow_schema()
 
 

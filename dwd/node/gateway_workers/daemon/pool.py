@@ -100,6 +100,9 @@ class WorkerPool:
 
         databases.on_changed(post)
         post(frozenset(Part))
+        suspects = self._context.middleware.suspects
+        suspects.on_change = lambda: counters.post_suspects(suspects.generation)
+        suspects.on_change()
         return counters
 
     def _config(

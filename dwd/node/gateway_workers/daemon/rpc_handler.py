@@ -68,7 +68,8 @@ class WorkerRpcHandler:
             addresses={node: at for node in network.membership.committed() if (at := network.channels.leads_to(node))},
             groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
-            suspects=frozenset(one for tell in self._middleware.suspects for one in tell() if one and one.isascii()),
+            suspects=frozenset(filter(str.isascii, self._middleware.suspects.names)),
+            suspects_generation=self._middleware.suspects.generation,
         )
 
     def take(self, found: WorkerReport) -> None:

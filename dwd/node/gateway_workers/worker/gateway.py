@@ -67,7 +67,8 @@ class Gateway:
         self._silent: set[NodeId] = set()
         self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
         self._databases = GuestDatabases(process.paths.groups, OsFiles())
-        self._daemon = DaemonPeer(line, CounterReader(config.board), self._databases)
+        self._counters = CounterReader(config.board)
+        self._daemon = DaemonPeer(line, self._counters, self._databases)
         host = ConsensusProxy(process.identity.node_id, self._daemon, self._databases, tasks)
         self._meta = MetaClient(
             node=NO_NODE,
@@ -128,8 +129,10 @@ class Gateway:
         return self._news.addresses[node_id]
 
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
+        """Until the next heartbeat names the new suspects, anybody may be one."""
         self._daemon.catch_up()
-        return self._triage.is_plain(head, operation)
+        knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
+        return knows_suspects and self._triage.is_plain(head, operation)
 
     def _is_checked(self, request: Request) -> bool:
         return self._triage.is_checked(request.bucket, request.effect)

@@ -165,7 +165,7 @@ def _order_check(table: Node, partitions: list[Node], orders: list[Node], inexac
     tests = []
     for at in inexact:
         so_far = orders[: at + 1]
-        *earlier, key = (*partitions, *(one["expression"] for one in so_far))
+        *earlier, key = partitions + [one["expression"] for one in so_far]
         following = fill("lead($1) OVER ()", key) | {"partitions": earlier, "orders": so_far[-1:]}
         test = is_order_unknown(key, following)
         if "limit" in limit:

@@ -68,7 +68,7 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
 
 def _ambiguous_names(query: Node) -> set[str]:
     """Returns the names that two different items of the select list have."""
-    outlines, tables = defaultdict(set), defaultdict(set)
+    outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
         parts = (function_name(one) or fold(one.get("column_names", [""])[-1]) for one in nodes(item))
         outlines[name].add((tuple(filter(None, parts)), str(item.get("literal"))))
