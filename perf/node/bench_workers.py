@@ -3,8 +3,8 @@
     python -m perf.node.bench_workers [--nodes 6] [--seconds 6]
 
 A node can have many gateway workers and device processes, but only one daemon. The serial share is the part of all CPU
-time that the daemons' event loops take. It includes their background work, so it is an upper bound. Clients use TLS and
-are spread over all nodes. docs/design/gateway.md explains the model.
+time that the daemons' event loops take. The model leaves out their background work, which does not grow with the load.
+Clients use TLS and are spread over all nodes. docs/design/gateway.md explains the model.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import os
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ from perf.harness.warm_up import warm_up
 CASES = tuple(Case(verb=verb, size=size, concurrency=32) for size in SIZES for verb in ("put", "get"))
 CORES = (8, 32, 64)
 IDLE_SECONDS = 8.0
+BACKGROUND_SECONDS = 5.0
 SERIAL_PERCENT_MAX = {4 * KIB: 25, MIB: 5, 16 * MIB: 5}
 DEVICE_MIB_MAX, TWO_OF_ONE = 70, 1.6
 ALONE = {"DWD_GATEWAY_WORKERS": "0", "DWD_BLOCKS_DEVICE_PROCESSES": "false"}
@@ -40,6 +42,8 @@ class Cost(NamedTuple):
 
     loops: float
     total: float
+    background: float = 0.0
+    """What the event loops would have used anyway. The two other figures leave their background work out."""
 
     def rate(self, cores: int) -> float:
         """Returns the requests a second that one node could serve."""
@@ -49,6 +53,25 @@ class Cost(NamedTuple):
 def _used(cluster: Cluster) -> Cost:
     loops = (Path(f"/proc/{pid}/task/{pid}/stat").read_text().rpartition(")")[2].split() for pid in cluster.pids)
     return Cost(sum(int(fields[11]) + int(fields[12]) for fields in loops) / TICKS_PER_SECOND, cluster.cpu_seconds())
+
+
+def _per_second(cluster: Cluster, work: Callable[[], int]) -> tuple[Cost, float]:
+    """Returns the CPU time and the requests per second."""
+    before, began = _used(cluster), time.monotonic()
+    done = work()
+    seconds = time.monotonic() - began
+    return Cost(*((now - then) / seconds for now, then in zip(_used(cluster), before, strict=True))), done / seconds
+
+
+def _cost(cluster: Cluster, case: Case, seconds: float, idle: Cost) -> Cost:
+    one_round(cluster, case, 1.0, is_first=True)
+    busy, rate = _per_second(cluster, lambda: one_round(cluster, case, seconds, is_first=False).requests)
+    return Cost((busy.loops - idle.loops) / rate, (busy.total - idle.total) / rate, idle.loops / rate)
+
+
+def _wait() -> int:
+    time.sleep(BACKGROUND_SECONDS)
+    return 0
 
 
 def _device_mib(cluster: Cluster) -> float:
@@ -61,15 +84,10 @@ def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
     """Returns the cost of one request of each kind."""
     warm_up(cluster, BUCKET)
     time.sleep(IDLE_SECONDS)
-    costs = {}
     if resident := _device_mib(cluster):
         print(f"an idle device process holds {judged(resident, most=DEVICE_MIB_MAX, digits=0)} MiB")
-    for case in CASES:
-        one_round(cluster, case, 1.0, is_first=True)
-        before = _used(cluster)
-        done = one_round(cluster, case, seconds, is_first=False).requests
-        costs[case] = Cost(*((now - then) / done for now, then in zip(_used(cluster), before, strict=True)))
-    return costs
+    idle, _ = _per_second(cluster, _wait)
+    return {case: _cost(cluster, case, seconds, idle) for case in CASES}
 
 
 def lone_rate(cores: set[int], environment: dict[str, str], seconds: float) -> float:
@@ -89,7 +107,7 @@ def lone_rate(cores: set[int], environment: dict[str, str], seconds: float) -> f
 
 
 def table_of(alone: dict[Case, Cost], shared: dict[Case, Cost]) -> Table:
-    heads = ("ms alone", "serial %", "ms with processes", "serial % (aim)", "a second alone")
+    heads = ("ms alone", "serial %", "ms with processes", "serial % (aim)", "with background", "a second alone")
     table = Table("request", *heads, *(f"on {cores} cores" for cores in CORES), box=None)
     table.caption = "The last four columns are a model of one node, with no limit of disks or network."
     for case, cost in shared.items():
@@ -98,6 +116,7 @@ def table_of(alone: dict[Case, Cost], shared: dict[Case, Cost]) -> Table:
             case_name(case),
             *(f"{own.total * 1e3:.1f}", f"{own.loops / own.total * 100:.0f}", f"{cost.total * 1e3:.1f}"),
             judged(cost.loops / cost.total * 100, most=SERIAL_PERCENT_MAX.get(case.size), digits=0),
+            f"{(cost.loops + cost.background) / (cost.total + cost.background) * 100:.0f}",
             *(f"{rate:,.0f}" for rate in rates),
         )
     return table
