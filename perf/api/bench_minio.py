@@ -11,7 +11,7 @@ import contextlib
 import os
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
@@ -130,6 +130,15 @@ def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None, fur
     return [ours, *peers, other]
 
 
+@contextlib.contextmanager
+def warm_stores(options: argparse.Namespace) -> Iterator[list[Store]]:
+    with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch, contextlib.ExitStack() as ending:
+        stores = start(ending, Path(scratch), options.against, options.peers)
+        for store in stores:
+            warm_up(store, BUCKET)
+        yield stores
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
@@ -144,22 +153,21 @@ def main() -> None:
         print("MinIO was not measured: install conda-forge's minio-server, and put it on PATH")
         return
     enter_namespace()
-    grid = product(options.sizes, options.verbs, options.concurrencies)
-    cases = [Case(verb=verb, size=size, concurrency=count) for size, verb, count in grid]
-    cases = [one for one in cases if one.verb != "delete" or (one.size == 4 * KIB and one.concurrency > 1)]
     console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
-    with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch, contextlib.ExitStack() as ending:
+    with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         costs = unit_costs.measure(Path(scratch))
-        stores = start(ending, Path(scratch), options.against, options.peers)
-        for store in stores:
-            warm_up(store, BUCKET)
-        ratios = [f"over {one.name}" for one in stores[1:]]
-        times = [f"ms of CPU: {one.name}" for one in stores]
-        table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)
-        for case in cases:
-            cells = row(case, measure(stores, case, options.seconds, options.rounds), costs)
-            console.print("  ".join(cells), style="dim")
-            table.add_row(*cells)
+    rows = []
+    for size, count in product(options.sizes, options.concurrencies):
+        verbs = [one for one in options.verbs if one != "delete" or (size == 4 * KIB and count > 1)]
+        with warm_stores(options) as stores:  # new ones, or the objects of all cases would fill 50 GB
+            for case in (Case(verb=verb, size=size, concurrency=count) for verb in verbs):
+                rows.append(row(case, measure(stores, case, options.seconds, options.rounds), costs))
+                console.print("  ".join(rows[-1]), style="dim")
+    ratios = [f"over {one.name}" for one in stores[1:]]
+    times = [f"ms of CPU: {one.name}" for one in stores]
+    table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)
+    for cells in rows:
+        table.add_row(*cells)
     console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.\n" + str(costs))
     sys.exit(1 if any("!" in str(cell) for cell in table.columns[2].cells) else 0)
 
