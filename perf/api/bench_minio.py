@@ -2,6 +2,7 @@
 
 Both stores run all the time, and are loaded in turn by the same client. Each cell gives the median ratio of the rounds
 with the lowest and the highest, and the CPU time of a request beside what its parts must cost. `minio` must be on PATH.
+The largest case writes 20 GB to the temporary directory.
 """
 
 from __future__ import annotations
