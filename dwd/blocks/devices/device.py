@@ -35,6 +35,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, StorageFailed, Unavailable
 from dwd.base.ids import BlockId, DeviceId, hex_id
+from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceOptions, DeviceState, DeviceStats
 from dwd.blocks.devices.device_index import VolumeOpener
@@ -49,11 +50,7 @@ from dwd.blocks.devices.volumes.sizes import live_share_min
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Files
-from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 
-WRITING_BYTES_MAX = QUEUE_BYTES_MAX * 3 // 4
-"""Further fragments wait, because the journal would refuse them. The rest of its queue is for compaction."""
-WRITE_WAIT_SECONDS = 30.0
 REPAIRED_MAX = 1_000_000
 """Fragments written by repair that are remembered until the device is closed."""
 READ_ERRORS_MAX = 3
@@ -100,7 +97,7 @@ class Device:
         self._looked_at = float("-inf")
         self._unreadable: set[FragmentKey] = set()
         self.fence = Fence(files, path)
-        self._writing = ByteBudget(clock, WRITING_BYTES_MAX, name="fragments being written")
+        self._writing = ByteBudget(clock, options.writing_bytes_max, name="fragments being written")
         self._index_damaged = False
         self._repaired: set[FragmentKey] = set()
 
@@ -160,13 +157,11 @@ class Device:
     async def put(self, fragments: Sequence[PutFragment]) -> None:
         """All durable on return. Raises NoSpace, Conflict blocks.layout_fenced, Busy, StorageFailed."""
         size = sum(len(f.content) for f in fragments)
-        async with self._writing.holding(size, deadline=self._writing.soon(WRITE_WAIT_SECONDS)):
+        async with self._writing.holding(size, deadline=self._writing.soon(CALL_SECONDS)):
             volumes = self._written()
             await self._require_space(repair=all(f.repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
-            for fragment in fragments:
-                if fragment.repair and len(self._repaired) < REPAIRED_MAX:
-                    self._repaired.add(fragment.key)
+            self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
             await self._appending(volumes.put([(f.key, f.head, f.content) for f in fragments]))
 
     async def get(self, key: FragmentKey, offset: int, length: int) -> Fetched:

@@ -10,6 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.marker import Lock, lock_directory
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLUME_BYTES, Sizes, sizes_of
+from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 
 CLOSE_SECONDS = 10.0
 """A disk that hangs must not keep the daemon from stopping."""
@@ -56,6 +57,8 @@ class DeviceOptions:
     vfs: str = ""
     volume_bytes: int = VOLUME_BYTES
     allocate_bytes: int = ALLOCATE_BYTES
+    writing_bytes_max: int = QUEUE_BYTES_MAX * 3 // 4
+    """Further fragments wait, because the journal would refuse them. The rest of its queue is for compaction."""
     reserve_share: float = RESERVE_SHARE
     lock: Callable[[Path], Lock] = lock_directory
 
