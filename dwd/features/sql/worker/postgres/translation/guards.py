@@ -132,10 +132,9 @@ def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
             passed += (fill(_GOES_ON["CONJUNCTION_OR"], check["when_expr"]),)
         yield node["else_expr"], passed
         return
-    goes_on = _GOES_ON.get(node["type"])
     for one in operands(node):
         yield one, passed
-        passed += (fill(goes_on, one),) if goes_on else ()
+        passed += (fill(_GOES_ON[node["type"]], one),) if node["type"] in _GOES_ON else ()
 
 
 def _if_all(guards: Guards, value: Node) -> Node:
