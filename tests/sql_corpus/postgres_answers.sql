@@ -1647,3 +1647,6 @@ case when i <> 0 then (select count(*) from (select id from t) q where q.id > 14
 select id, case when i <> 0 then (select 14 / i) end, count(*) from t group by id, i, lower(s) order by 1
 select sum(case when i <> 0 then (select 14 / i) end) from t group by lower(s) order by 1
 select count(*) from t where i = 0 or exists (select 14 / i) group by o::text order by 1
+select n / 7 * 100 x, n / 7 * 10 x from t order by x
+select id, case when id = 1 then (select u.i from t u where u.id <= t.id) end from t group by 1 order by 1
+select lower(s) l, case when lower(s) = 'bonn' then (select max(u.id) / t.id from t u) end from t group by l, id order by id

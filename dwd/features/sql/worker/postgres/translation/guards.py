@@ -18,7 +18,7 @@ from dwd.features.sql.guard.tree import children, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context
 from dwd.features.sql.worker.postgres.translation.keys import table_of
 from dwd.features.sql.worker.syntax.expressions import fill, is_volatile, mapped, operands, select
-from dwd.features.sql.worker.syntax.scopes import has_star, name_of
+from dwd.features.sql.worker.syntax.scopes import group_keys, has_star
 
 GUARDS_MAX = 32
 _MAY_FAIL = re.compile(r"//?|%|error|ln|log\d*|sqrt|strptime|make_\w+|->>?")
@@ -95,10 +95,10 @@ class _Guardian:
 
     def _may_move(self, query: Node, guard: Node) -> bool:
         """In a subquery, an aggregate would change its meaning, and an expression would not match its GROUP BY."""
-        keys = query.get("group_expressions", ())
-        columns = {name_of(one) for one in keys if one["class"] == "COLUMN_REF"}
-        used = {name_of(one) for one in nodes(guard) if "scope" in one}
-        return (len(columns) == len(keys) or used <= columns) and not any(map(self._aggregates, nodes(guard)))
+        keys = [one for one in group_keys(query) if one["class"] != "CONSTANT"]
+        columns = [fold(one["column_names"][-1]) for one in keys if "column_names" in one]
+        used = {fold(one["column_names"][-1]) for one in nodes(guard) if "scope" in one and "column_names" in one}
+        return (len(columns) == len(keys) or used <= set(columns)) and not any(map(self._aggregates, nodes(guard)))
 
     def _is_correlated(self, query: Node, node: Node) -> bool:
         scopes = self._context.scopes

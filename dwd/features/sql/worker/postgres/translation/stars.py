@@ -71,7 +71,7 @@ def _ambiguous_names(query: Node) -> set[str]:
     outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
         parts = (function_name(one) or fold(one.get("column_names", [""])[-1]) for one in nodes(item))
-        outlines[name].add((tuple(filter(None, parts)), str(item.get("literal"))))
+        outlines[name].add((*filter(None, parts), *(str(one["literal"]) for one in nodes(item) if "literal" in one)))
         tables[name].update(map(fold, item.get("column_names", [])[-2:-1]))
     return {name for name in outlines if name and (len(outlines[name]) > 1 or len(tables[name]) > 1)}
 
