@@ -50,4 +50,4 @@ def reserve_of(total: int) -> int:
 PROCESS_BYTES = 512 * MIB
 """What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
-"""What the process of a device takes when its queue of writes is full."""
+"""An allowance for the process of a device: its idle memory, and its queues of reads and writes."""

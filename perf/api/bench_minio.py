@@ -2,7 +2,7 @@
 
 Both stores run all the time, and are loaded in turn by the same client. Each cell gives the median ratio of the rounds
 with the lowest and the highest, and the CPU time of a request beside what its parts must cost. `minio` must be on PATH.
-The largest case writes 20 GB to the temporary directory.
+The largest case writes more than 15 GB to the temporary directory.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ def main() -> None:
     rows = []
     for size, count in product(options.sizes, options.concurrencies):
         verbs = [one for one in options.verbs if one != "delete" or (size == 4 * KIB and count > 1)]
-        with warm_stores(options) as stores:  # new ones, or the objects of all cases would fill 50 GB
+        with warm_stores(options) as stores:  # new ones, which frees the disk of the earlier cases
             for case in (Case(verb=verb, size=size, concurrency=count) for verb in verbs):
                 rows.append(row(case, measure(stores, case, options.seconds, options.rounds), costs))
                 console.print("  ".join(rows[-1]), style="dim")

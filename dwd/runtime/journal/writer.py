@@ -121,10 +121,6 @@ class GroupCommitWriter:
             self._queue.put(None)
         await asyncio.shield(self._closed)
 
-    @property
-    def queued_bytes(self) -> int:
-        return self._queued_bytes
-
     def _admit(self, frames: Sequence[Frame], size: int) -> None:
         if self._dead is not None:
             raise self._dead
