@@ -1574,13 +1574,13 @@ case when i <> 0 then 14 / i in (1, 2, 3, 4, 5, 6, 7, 8) end
 case when i <> 0 then n / i * 100 in (1, 2, 3, 4, 5, 6, 7, 8) end
 select o, case when sum(i) <> 0 then count(*) / sum(i) in (select 0) end from t group by id, o order by id
 select id, case when i <> 0 then (select 14 / i) end from t group by id, i order by id
-select id, case when sum(i) <> 0 then (select 14 / sum(t.i)) end from t group by id order by id -- refused
+select id, case when sum(i) <> 0 then (select 14 / sum(t.i)) end from t group by id order by id
 select sum(case when i <> 0 then (select 14 / i) end) from t
 select case when id > 1 then sum(case when 14 / nullif(i, 0) in (select 2) then 1 end) end from t group by id order by id
 select case when count(*) > 1 then bool_or(id / 1 in (select 2)) end from t
 select case when id > 1 then bool_or(id / 1 in (select 1)) over () end from t order by id
-case when id > 9 then (select 1 / (count(*) - count(*)) from t) end -- refused
-case when id > 9 then (select id from t) end -- refused
+case when id > 9 then (select 1 / (count(*) - count(*)) from t) end
+case when id > 9 then (select id from t) end
 case when id = 1 then (select u.id from t u where u.id <= t.id) end
 select * from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 3.0 - 1)) x(id, v) order by v, id -- refused
 select id from (values (1, 1 / 3.0 - 1), (2, 1000 + 1 / 3.0 - 1001), (3, 1 / 3.0 - 1)) x(id, v) order by v, id limit 2 -- refused
@@ -1650,3 +1650,180 @@ select count(*) from t where i = 0 or exists (select 14 / i) group by o::text or
 select n / 7 * 100 x, n / 7 * 10 x from t order by x
 select id, case when id = 1 then (select u.i from t u where u.id <= t.id) end from t group by 1 order by 1
 select lower(s) l, case when lower(s) = 'bonn' then (select max(u.id) / t.id from t u) end from t group by l, id order by id
+
+-- Subqueries under conditions
+case when id > 4 then (select id from t) end
+case when id > 9 then (select max(i) from t where 14 / i > 1) end
+case when id > 9 then (select max(u.i) from t u where u.id < t.id and 14 / u.i > 1) end
+case when id > 9 then id in (select 14 / i from t) end
+case when id > 9 then exists (select 1 from t where k::int > 1) end
+case when id > 9 then (select max(v) from (select 14 / i v from t) x) end
+case when id > 9 then (select 14 / i from t union select 1) end
+case when id > 9 then (with x as (select 14 / i v from t) select max(v) from x) end
+case when id > 3 then (with x as (select 14 / id v from t) select max(v) from x) end
+case when id > 3 then (select 14 / id from t order by id desc limit 1) end
+case when id > 3 then (select count(*) from t a join t b on a.id = b.id where a.id / 2 = b.id / 2) end
+case when id > 3 then (with recursive r(v) as (select 64 union all select v / 2 from r where v > 1) select count(*) from r) end
+case when id > 3 then (select sum(n) / 7 * 100 p from t group by o order by p desc nulls last limit 1) end
+case when id > 3 then (select count(*) from t a left join (select id / 2 h from t) b on a.id = b.h) end
+case when id > 3 then (select count(*) from (select id / 2 h from t) a full join (select id / 3 h from t) b using (h)) end
+case when id > 3 then array(select id / 2 from t order by id) end
+coalesce(i, (select i from t where id = 1))
+o or n > (select avg(n) from t)
+case when (select count(*) from t where i > 100) > 0 then (select 1 / count(*) from t where i > 100) end
+case when exists (select 1 from t u where u.id = t.id and u.i <> 0) then (select 14 / i) end
+case when id in (select id from t where i <> 0) then 14 / i in (select 2) end
+coalesce((select 1 from t u where u.id = t.id and u.i = 0), (select 14 / i), (select 7 / (id - 1)))
+select id, case when count(*) = 2 then (select u.i from t u where u.id <= t.id) end from t group by id order by id
+select o, case when count(*) = 1 then (select u.id from t u where u.o is not distinct from t.o) end from t group by o order by o
+select o, case when sum(1) filter (where true) = 1 then (select u.id from t u where u.o is not distinct from t.o) end from t group by o order by o
+select case when count(*) > 9 then (select id from t) end from t
+select case when count(*) = 5 then (select id from t where id = 2) end from t
+select o from t group by o having count(*) > 1 or (select u.id from t u where u.o is not distinct from t.o) = 5 order by o
+select id, case when lower(s) = 'bonn' then (select u.i from t u where u.id <= t.id) end from t group by id, lower(s) order by id
+select id / 2, case when id / 2 > 9 then (select id from t) end from t group by 1 order by 1
+select id / 2 h, case when id / 2 > 0 then (select max(id) / 2 from t) end from t group by rollup(id / 2) order by 1
+select o, case when count(*) > 1 then count(*) in (select id / 1 from t) end from t group by o order by o
+select o, case when avg(n) > 1 then (select id from t where id = 1) end from t group by o order by o
+select o, case when count(*) > 1 then (select id from t where id = 1) end from t join (select 1 id) x using (id) group by o order by o
+select id, case when row_number() over (order by id) = 1 then (select u.i from t u where u.id <= t.id) end from t order by id -- refused
+select id, case when row_number() over (order by id) = 1 then (select u.i from t u where u.id = t.id) end from t order by id
+select x.id, y.id from t x left join t y on x.id = y.id and (x.i = 0 or y.id = (select id from t where id = 1)) order by 1
+select count(*) from (select 1 from generate_series(1, 30) a, generate_series(1, 12) b, generate_series(1, b) c group by a, b having avg(1 + a * 0.1 * (c % 3 = 0)::int) in (1.1, 1.2, 1.3, 1.4, 1.6, 1.7)) x
+select avg(n), avg(i), avg(b), avg(distinct i), round(avg(n), 2), avg(n) filter (where false) from t
+select avg(case when n > (select avg(n) from t where i < (select avg(i) from t)) then 1 else 0 end) from t
+
+-- Values that are equal on paper
+select g from generate_series(-4, 4) g order by abs(g / 7.0 * 100), g
+select g / 2 from generate_series(0, 9) g group by 1 order by stddev(g), variance(g * 1.5), 1
+select a, b from generate_series(1, 60) a, generate_series(1, 60) b order by a * 0.37 / (b * 0.1), a, b
+select a, b from generate_series(1, 60) a, generate_series(1, 60) b order by a * -10007.3 / b, a, b
+select count(*) from (select distinct (a * 0.0001 + 0.00003) / b from generate_series(1, 200) a, generate_series(1, 200) b) x
+select a, b from generate_series(1, 30) a, generate_series(1, 12) b, generate_series(1, b) c group by a, b order by avg(1 + a * 0.1 * (c % 3 = 0)::int), a, b
+with y as (select id, n / 7 * 100 v from t) select row_to_json(y)::text is null, id from y order by v, id
+with y as (select id, n / 7 * 100 v from t) select count(y.*) from y where v in (select v from y)
+with y as (select id, n / 7 * 100 v from t) select * from y natural join y z order by v -- refused
+with y as (select id, n / 7 v from t) select * from y a, y b where a.v * 2 = b.v * 2 order by 1
+with y(a, b) as (select id, n / 7 v from t) select * from (select * from y order by b * 3 limit 2) z union all select 1, 2 order by 1, 2
+with y as (select id, n / 7 v from t) select id from y where exists (select * from y z where z.v * 3 = y.v * 3) order by 1
+with y as (select id, n / 7 * 100 v from t) select id, (select count(*) from t where n / 7 * 100 <= v) from y order by 1
+with y as (select o, avg(n) v from t group by o) select * from y where v = (select max(v) from y)
+with y as (select o, avg(n) v from t group by o) select *, v * 100 / sum(v) over () p from y order by p
+select id, avg(n) over (order by id rows 1 preceding) m from t order by m, id
+select id from t order by extract(epoch from ts) / 3600, id
+select mode() within group (order by n / 7 * 100) from t
+select nullif(1 / 3.0 + 2 / 3.0, 1) -- refused
+select id, n / nullif(i / 7.0 - 1, 0) from t where i <> 0 order by 1
+select id, round(nullif(n / 7 * 100, 0), 2), nullif(avg(n) * 2, 5) from t group by id, n order by 1
+select id from t order by greatest(n / 7 * 100, 0), power(n / 7, 2), sqrt(abs(n / 7)), id
+select avg(distinct n), avg(n) filter (where i > 0) from t group by o order by 1, 2
+select o from t group by o having avg(n) > (select avg(n) from t) order by 1
+select o from t group by rollup(o) order by avg(n) * 100, 1
+select n / 7 * 100 v, count(*) from t group by rollup(1) order by 1, 2
+select n / 7 * 100 + 1 from t group by n / 7 * 100 order by 1
+select x.id from t x join lateral (select x.n / 7 * 100 v) y on y.v = x.n / 7 * 100 order by v, 1
+select case when i > 0 then (select id / 1 from t order by id limit (select 1)) end from t order by id
+select o, case when count(*) > 1 then sum(case when lower(s) = 'x' then (select id from t) end) over () end from t group by o, lower(s) order by 1, 2
+with c as (select id, n / 7 * 100 p from t) select sum((p > 1 / 3.0 * 2)::int), p from c group by p order by p
+with c as (select id, n / 7 * 100 p from t) select p > 1 / 3.0 * 2, count(*) from c group by p, p > 1 / 3.0 * 2 order by p
+with c as (select id, n / 7 * 100 p from t) select p, (select sum((b.p > a.p)::int) from c b) from c a group by p order by p
+with c as (select id, n / 7 * 100 p from t) select p from c group by p having p = (select max(p) from c)
+with c as (select id, n / 7 * 100 p from t) select p from c group by p having p < 0 or p > (select max(14 / id) from c) order by 1
+select lower(s) s from t group by s having s = 'Bonn' or s = (select s from t where id = 2) order by 1
+with c as (select o, count(*) / 7.0 * 100 p from t group by o) select row_to_json(c) ->> 'o', json_array_length(json_agg(c) over ()) from c order by p, o
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) order by p / q * r, id -- refused
+select id from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) order by p / q, id
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) order by p / q * r desc, id limit 2
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) order by p / q * r desc, id limit 2 -- refused
+select min(id), count(*) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) group by p / q * r order by 1 -- refused
+select min(id), count(*) from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) group by p / q order by 1
+select p / q * r v, count(*) from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) group by 1 order by v, 2
+select p / q * r v, count(*) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) group by 1 order by v, 2 -- refused
+select count(distinct p / q * r) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) -- refused
+select count(distinct p / q) from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)
+select count(*) from (select distinct p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) y
+select count(*) from (select distinct p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) y -- refused
+select id, rank() over (order by p / q * r), count(*) over (partition by p / q * r) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) order by id -- refused
+select id, rank() over (order by p / q), count(*) over (partition by p / q) from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) order by id
+select array_agg(id order by p / q * r, id) from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)
+select array_agg(id order by p / q * r, id) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select * from y order by v, id -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select * from y order by v, id
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)), z as (select * from y) select z.* from z order by v * 2, id
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)), z as (select * from y) select z.* from z order by v * 2, id -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select * from y where v = (select min(v) from y where v > 0.5) order by id -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select * from y where v = (select min(v) from y where v > 0.5) order by id
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where p / q * r = (select min(p / q * r) from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where p / q * r > 0.5) order by id
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where p / q * r = (select min(p / q * r) from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where p / q * r > 0.5) order by id -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select a.id, b.id from y a join y b on a.v = b.v order by 1, 2 -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select a.id, b.id from y a join y b on a.v = b.v order by 1, 2
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) select count(*) from y a join y b using (v)
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select count(*) from y a join y b using (v) -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select a.id, b.id from y a, y b where a.v < b.v order by 1, 2 -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select a.id, b.id from y a, y b where a.v < b.v order by 1, 2
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) select id from y where v in (select distinct v from y where id < 2) order by 1
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select id from y where v in (select distinct v from y where id < 2) order by 1 -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select id, v + 0 in (select v + 0 from y where id = 1) from y order by 1 -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select id, v + 0 in (select v + 0 from y where id = 1) from y order by 1 -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) select id, v = lag(v) over (order by id), v >= max(v) over (partition by id < 4) from y order by 1
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select id, v = lag(v) over (order by id), v >= max(v) over (partition by id < 4) from y order by 1 -- refused
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)), g as (select v, count(*) c from y group by v) select id, c from y join g using (v) order by id -- refused
+with y as (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)), g as (select v, count(*) c from y group by v) select id, c from y join g using (v) order by id
+select count(*) from (select p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where id = 1 union select p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where id > 1) u
+select count(*) from (select p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id = 1 union select p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id > 1) u -- refused
+select id from (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id = 1 union all select id, p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id > 1) u order by v, id -- refused
+select id from (select id, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) where id = 1 union all select id, p / q from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) where id > 1) u order by v, id
+select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where id = 1 union all select id, p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) where id > 1 order by v, id
+select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id = 1 union all select id, p / q * r from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) where id > 1 order by v, id -- refused
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) group by id order by sum(p / q * r), id -- refused
+select id from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) group by id order by sum(p / q), id -- refused
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r) group by id order by max(p / q * r), id
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) group by id order by max(p / q * r), id -- refused
+select id from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r) order by case when id < 8 then p / q * r end, coalesce(p / q * r, 0), id -- refused
+select id from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) order by case when id < 8 then p / q end, coalesce(p / q, 0), id
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) select a.id, b.id, nullif(a.v, b.v) is null, (a.v, a.id) < (b.v, b.id) from y a, y b order by 1, 2
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select a.id, b.id, nullif(a.v, b.v) is null, (a.v, a.id) < (b.v, b.id) from y a, y b order by 1, 2 -- refused
+with y as (select distinct r, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select count(*) from (select * from y order by v limit 3) z -- refused
+with y as (select distinct r, p / q v from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q)) select count(*) from (select * from y order by v limit 3) z
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (3, 5.0, 7, 1), (4, 10.0, 14, 1), (5, 5.0, 2, 1), (6, 5.0, 1, 0.5)) x(id, p, q, r)) select id, (select count(*) from y b where b.v <= y.v) from y order by 1
+with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select id, (select count(*) from y b where b.v <= y.v) from y order by 1 -- refused
+select id from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) order by p / q * 1.19, id -- refused
+
+-- Both together
+select case when count(*)>1 then (select i from t where id=1) end from t a join t b on a.id=b.id
+select a.o, case when count(*)>0 then count(*)*100.0/(select count(*)/1 from t) end from t a join t b on a.id=b.id group by a.o order by 1
+select a.o from t a join t b on a.id=b.id group by a.o having count(*)>5 or max(a.i) > (select i from t where id=4) order by 1
+select coalesce(i,(select id from t where i=0)), count(*) from t group by coalesce(i,(select id from t where i=0)) order by 1
+select id from t where i<0 or (id,d) in (select id, ts::date from t) order by id
+select id from t where i<0 or id in (select id from t where d > date '2022-01-01' order by id limit (select 1)) order by id
+select a.id from t a left join t b on a.id=b.id and (a.i>0 or (b.id,b.i) in (select id, i/1 from t)) order by 1
+with recursive c(v) as (select 100/3.0*2 union all select v/3 from c where v > 100/7.0) select * from c
+with recursive c(k,v) as (select 1, 1000/3.0 union all select k+1, v*1.05 from c where v < (select avg(n)*2 from t)) select count(*) from c
+with recursive c as (select 1 k, 1000/3.0*2 v union all select k+1, v/2 from c where v > (select avg(i) from t)) select k from c order by k
+with c as (select n/7*100 p from t) select p, (select count(*) from c b where b.p > a.p) from c a group by p order by 1
+with c as (select id, n/7*100 p from t) select p from c group by p having p = (select max(p) from c)
+with c as (select id, n/7*100 p from t), g as (select p from c union select p from c) select id from c join g on c.p=g.p order by 1 -- refused
+with c as (select id, o, n/7*100 p from t) select id from c a where p > (select avg(p) from c b where b.id=a.id) order by 1
+with c as (select id, o, n/7*100 p from t) select id from c where p = greatest(p, 1/3.0*2) order by id
+with c as (select distinct * from (select o, 1/7.0*100*id/id p from t) z) select * from c order by p, o -- refused
+with c as (select o, count(*)/7.0*100 p from t group by o) select row_to_json(c)->>'o' from c order by p, o
+with c as (select o, count(*)/7.0*100 p from t group by o) select o, (select count(t.*) from t) from c order by p, o
+with c as (select o, count(*)/7.0*100 p from t group by o) select json_agg(c order by p, o) is null from c
+select g, avg(a*100.0/b) from (values (1,1,3),(2,1,3),(2,1,3)) v(g,a,b) group by g order by 2,1
+select a/b - 398/300::float8 from (values (3.98,3),(7.96,6)) v(a,b) order by a/b -- refused
+select g from (values (1,3.98,3),(2,7.96,6)) v(g,a,b) where a/b > 1/3.0 order by (a/b)::float8, g desc
+select count(*) from (select g, avg(n) m from (values (1,1.32),(1,1.33),(1,1.33)) v(g,n) group by g order by 2) z where m = 398/300::float8
+select round(a/b*3,2), trunc(a/b*3,2), floor(a/b*300), ceil(a/b*300) from (values (3.98,3),(7.96,6)) v(a,b) order by a/b -- refused
+select case when i>0 then (id,i) in (select id, i/1 from t) end from t order by t.id
+select id from t where i<0 or (id,i) in (select id, i/1 from t) order by id
+select case when i>0 then (select id/1 from t order by id limit (select 1)) end from t order by t.id
+select case when i>0 then (select s from t where id=1) else 'x' end g, count(*) from t group by case when i>0 then (select s from t where id=1) else 'x' end order by 1
+select a.o, case when count(*)>1 then (select i from t where id=1) end from t a join t b on a.id=b.id group by a.o order by 1
+with c as (select id, n/7*100 p from t) select p, (select count(*) from c b where b.p > a.p) from c a group by p order by 1
+with recursive c(k,v) as (select 1, 100/3.0*2 union all select k+1, v/3 from c where v > 100/7.0) select * from c order by k
+with c as (select id, n/7*100 p from t) select id, p > avg(p) over (partition by id) from c order by id
+select (a/b)::float8 = 398/300::float8 from (values (3.98,3),(7.96,6)) v(a,b) order by a/b -- refused
+select count(distinct (a/b)::float8), max(a/b) > min(a/b) from (values (3.98,3),(7.96,6)) v(a,b) -- refused
+select a/b = 398/300::float8 from (values (3.98,3),(7.96,6)) v(a,b) order by a/b -- refused
+select g, avg(x/3.0) from (values (1,1),(2,1),(2,1)) v(g,x) group by g order by 2, 1
+select g from (values (1,2),(2,1)) v(g,x) order by x/3.0*(3-x)+1, g -- refused

@@ -8,6 +8,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
+from itertools import islice
 from typing import Any, LiteralString
 
 import duckdb
@@ -20,6 +21,7 @@ from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, n
 REPEATED_NODES_MAX = 40
 """A template repeats no larger operand, so that nested templates do not grow exponentially."""
 PRINTED_DEPTH_MAX = 100
+STAR: Node = {"class": "STAR", "type": "STAR"}
 _VOLATILE = frozenset({"random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid"})
 _DECIMAL = re.compile(r"DECIMAL\((\d+),(\d+)\)")
 _SHORT_NAMES = {"TIMESTAMP WITH TIME ZONE": "TIMESTAMPTZ", "TIME WITH TIME ZONE": "TIMETZ"}
@@ -89,8 +91,12 @@ def mapped(node: Node, change: Callable[[Node], Node | None]) -> Node:
             return change(value) or dict(zip(value, map(copy, value.values()), strict=True))
         return list(map(copy, value)) if isinstance(value, list) else value
 
-    copied: Node = copy(node)
-    return copied
+    result: Node = copy(node)
+    return result
+
+
+def copied(node: Node) -> Node:
+    return mapped(node, lambda _: None)
 
 
 def fill(template: LiteralString, *given: Node) -> Node:
@@ -164,6 +170,10 @@ def _parsed(template: LiteralString) -> Node:
 
 def is_volatile(node: Node) -> bool:
     return function_name(node) in _VOLATILE
+
+
+def has_more_nodes(node: Node, limit: int) -> bool:
+    return next(islice(nodes(node), limit, None), None) is not None
 
 
 def _may_repeat(operand: Node) -> bool:

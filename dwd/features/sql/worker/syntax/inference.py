@@ -23,7 +23,7 @@ from dwd.features.sql.guard.checked import Checked, Node, Vocabulary
 from dwd.features.sql.guard.names import SCHEMA, Names
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import nodes, parse
-from dwd.features.sql.worker.syntax.expressions import cast, column, constant, mapped, printed, select
+from dwd.features.sql.worker.syntax.expressions import STAR, cast, column, constant, copied, mapped, printed, select
 from dwd.features.sql.worker.syntax.scopes import Scope, Scopes, tables_of
 
 INTEGERS = frozenset(
@@ -31,7 +31,6 @@ INTEGERS = frozenset(
 )
 _IN_SCOPE = frozenset({"COLUMN_REF", "SUBQUERY", "POSITIONAL_REFERENCE"})
 _NOT_BOUND = (duckdb.ProgrammingError, duckdb.DataError, duckdb.NotSupportedError)
-_STAR = {"class": "STAR", "type": "STAR"}
 _NUMBERED = re.compile(r"(.*)[_:]\d+")
 """The name that DuckDB gives a column of a subquery if its own is taken."""
 
@@ -79,7 +78,7 @@ class TypedTree:
         return self._star(scope, source, table)
 
     def _star(self, scope: Scope, source: Node, table: str) -> dict[str, str]:
-        query = select(_STAR | {"relation_name": table}, from_table=source)
+        query = select(STAR | {"relation_name": table}, from_table=source)
         rows = {"type": "SUBQUERY", "alias": "#row", "subquery": {"node": query}}
         row = self._probe(self._in_scope(replace(scope, source=rows), column("#row")))
         return {name: str(kind) for name, kind in row.children} if row is not None and row.id == "struct" else {}
@@ -193,14 +192,14 @@ class TypedTree:
 
     def _without_sources(self, query: Node) -> Node:
         """Hides each table and view behind a WITH query of typed NULLs."""
-        query = mapped(query, lambda _: None)
+        query = copied(query)
         for node in nodes(query):
             if node.get("schema_name") == SCHEMA:
                 node.update(schema_name="", qualified_name={"path": [node["table_name"]]})
             elif len(node.get("column_names", ())) > 2 and node["column_names"][0] == SCHEMA:
                 del node["column_names"][0]
         entries = [_stand_in(name, found) for name in sorted(_table_names(query)) if (found := self._columns_of(name))]
-        return select(_STAR, from_table={"type": "SUBQUERY", "subquery": {"node": query}}, cte_map={"map": entries})
+        return select(STAR, from_table={"type": "SUBQUERY", "subquery": {"node": query}}, cte_map={"map": entries})
 
     def _bound(self, query: Node) -> str:
         kind = self._probe(query)

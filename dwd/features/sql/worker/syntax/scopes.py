@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from itertools import takewhile
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
@@ -79,13 +80,22 @@ class Scopes:
         """Returns the further expressions that set operations or VALUES put into this column."""
         return [other for one in self._definitions(node) for other in self._united.get(id(one), ())]
 
+    def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
+        """Lets `definition` follow a column into an outer query, if no nearer scope has it."""
+        *table, name = map(fold, use["column_names"][-2:])
+        chain = list(takewhile(lambda one: name not in one.variables, self.of(use).chain()))
+        if any(self._column(one, "".join(table), name) for one in chain[1:]):
+            source = next(filter(has_column, chain), chain[0])
+            use["source_scope"] = next(at for at, one in enumerate(self._scopes) if one is source)
+
     def _definitions(self, node: Node) -> Iterator[Node]:
         found = None
         if node.get("subquery_type") == "SCALAR":
             found = first_select(node["subquery"]["node"])["select_list"][0]
         elif node["class"] == "COLUMN_REF":
             *table, name = map(fold, node["column_names"][-2:])
-            found = self._column(self.of(node), "".join(table), name)
+            source = self._scopes[node["source_scope"]] if "source_scope" in node else self.of(node)
+            found = self._column(source, "".join(table), name)
         if found:
             yield found
             yield from self._definitions(found)
@@ -168,6 +178,13 @@ def has_star(node: Node) -> bool:
     if function_name(node) == "count" and all(one.get("relation_name") for one in arguments(node)):
         return any(one.get("columns") for one in arguments(node))
     return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(has_star, operands(node)))
+
+
+def outline(node: Node) -> tuple[object, ...]:
+    """Is equal for an expression and its repetition in GROUP BY."""
+    parts = (one for one in nodes(node) if "class" in one)
+    names = (one.get("function_name") or one.get("column_names", [one["type"]])[-1] for one in parts)
+    return *map(fold, names), *(one.get("text") or one.get("identifier") for one in nodes(node))
 
 
 def sort_keys(node: Node) -> list[Node]:

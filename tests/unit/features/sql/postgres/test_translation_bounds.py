@@ -56,6 +56,8 @@ def test_bound_text_grows_linearly(query: Callable[[int], str]) -> None:
         "floor((X)::int / 2.0)",
         "((X)::int / 2.0 * 3 > 1)",
         "(select sum((X)::int / 2.0 * 3))",
+        "nullif((X)::int / 2.0 * 3, 1)",
+        pytest.param("((X)::int / 2.0 * 3 > 1 / 3.0 * 2)", marks=pytest.mark.slow),
     ],
 )
 def test_nested_rules_grow_linearly(form: str) -> None:

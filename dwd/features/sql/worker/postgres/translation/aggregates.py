@@ -8,7 +8,7 @@ from dwd.features.sql.worker.postgres.translation.arrays import require_one_dime
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
 from dwd.features.sql.worker.postgres.translation.numerics import known_digits, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, fill
 
 
 def _collected(context: Context, value: Node, *separator: Node) -> Node:
@@ -38,7 +38,7 @@ def _mode(context: Context) -> Node | None:
     """Of values that are equally frequent, PostgreSQL takes the first in the given order."""
     if len(orders := _orders(context.node)) != 1:
         return None
-    values = call("list", orders[0]["expression"], like=context.node | {"order_bys": {"type": "ORDER_MODIFIER"}})
+    values = call("list", copied(orders[0]["expression"]), like=context.node)
     return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
 
 

@@ -10,6 +10,7 @@ from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole, signed
+from dwd.features.sql.worker.postgres.translation.quotients import quotient
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
@@ -50,10 +51,8 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
             return _of_numerics(context, left, right)
     elif name == "/" and kinds <= {"int", ""}:
         name = "//"
-    elif name == "/" and kinds <= {"int", "decimal"} and 0 < max(scales) <= 9:
-        # A quotient of whole numbers is rounded only once, so 0.3 / 0.1 is 3.
-        sql: LiteralString = "round($1::DOUBLE * $3) / round($2::DOUBLE * $3)"
-        return as_kind("numeric", fill(sql, left, right, constant(10 ** max(scales))))
+    elif name == "/" and kinds <= {"int", "decimal"}:
+        return quotient(left, right, max(scales))
     elif name == "*" and min(scales) >= FREE_SCALE:
         left, right = fill(_NARROWED, left), fill(_NARROWED, right)
     elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(one or 10 for one in widths):

@@ -2,25 +2,37 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.fingerprints import fingerprint, is_false_tie
 from dwd.features.sql.worker.postgres.translation.keys import joined_rows
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
-from dwd.features.sql.worker.postgres.translation.numerics import compared, may_be_inexact
+from dwd.features.sql.worker.postgres.translation.numerics import (
+    as_float,
+    failing_if,
+    is_tie,
+    may_be_inexact,
+    note_compared,
+    number_failing_if,
+)
+from dwd.features.sql.worker.postgres.translation.precision import may_be_marked
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
     connected,
     constant,
+    evaluating_once,
     fill,
     literal_of,
     mapped,
     operands,
 )
 
+_Failing = Callable[[Node, Node], Node]
 _EQUAL = "COMPARE_EQUAL"
 _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""
 
@@ -32,11 +44,11 @@ def comparison(context: Context, node: Node) -> Node | None:
         return _of_rows(context, node["type"], [arguments(one) for one in given])
     origins = [context.scopes.definition(one) for one in given]
     changed = {}
-    if any(may_be_inexact(context, one) for one in given):
-        is_exact = all(context.kind(one) not in {"float", "real"} for one in given)
+    if _needs_check(context, given):
+        is_exact = not _has_float(context, given)
         if is_exact and context.is_filter() and context.place.clause != "having" and joined_rows(context, node):
             return node | {"is_join": True}  # it stays a hash join, and its query gets a check
-        return compared(context, node, given)
+        return _compared(context, node, given)
     if any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
         changed = {id(one): fill(_COMPARABLE, one) for one in given}
@@ -47,6 +59,45 @@ def comparison(context: Context, node: Node) -> Node | None:
         if fractions and any(context.kind(one) == "real" for one in given if one not in fractions):
             changed = {id(one): cast(one, "DOUBLE") for one in fractions}
     return mapped(node, lambda one: changed.get(id(one))) if changed else None
+
+
+def _needs_check(context: Context, given: Sequence[Node]) -> bool:
+    """A quotient that is compared only with exact numbers needs neither a check nor an order."""
+    kinds = list(map(context.kind, given)) if context.may_have_numerics else []
+    if "numeric" in kinds and _has_float(context, given):
+        return True
+    if kinds.count("numeric") > 1:
+        return note_compared(context, *given)
+    return any(may_be_inexact(context, one) for one in given)
+
+
+def _has_float(context: Context, given: Sequence[Node]) -> bool:
+    return any(context.kind(one) in {"float", "real"} for one in given)
+
+
+def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Failing = failing_if) -> Node:
+    """Returns a comparison, BETWEEN or IN that fails where two values are too close to be told apart."""
+    if _has_float(context, given):
+        changed = {id(one): as_float(context, one) for one in given}
+        return mapped(node, lambda one: changed.get(id(one)))
+    (first, *others), tests, fingerprints = given, [], list[Node]()
+    for other in others:
+        if may_be_inexact(context, first) or may_be_inexact(context, other):
+            tests.append(is_tie(context, first, other))
+            if context.kind(first) == context.kind(other):
+                fingerprints += (fingerprint(context, one, ungrouped=context.is_ungrouped()) for one in (first, other))
+                is_false = is_false_tie((first, other), (fingerprints[-2], fingerprints[-1]))
+                tests.append(fill("CASE WHEN $1 = $2 THEN $3 END", first, other, is_false))
+    if context.is_ungrouped():  # these may stand in a lambda, where only ties compute them
+        fingerprints = [one for one in fingerprints if any("subquery" in part for part in nodes(one))]
+    return evaluating_once(failing(connected("OR", *tests), node), [*given, *fingerprints])
+
+
+def _nullif(context: Context, *given: Node) -> Node | None:
+    if not _needs_check(context, given):
+        return None
+    checked = _compared(context, context.node, given, number_failing_if)
+    return checked | {"is_marked": True} if may_be_marked(context, given[0]) else checked
 
 
 def require_sortable(context: Context, keys: list[Node]) -> None:
@@ -77,7 +128,7 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
         one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
         node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
         coerce_operands(context, node)
-        return node
+        return _compared(context, node, [one, other]) if _needs_check(context, [one, other]) else node
 
     if "THAN" not in how:
         each = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]
@@ -87,3 +138,6 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
     for pair in reversed(pairs):
         result = fill("$1 OR $2 AND $3", test(how.removesuffix("OREQUALTO"), *pair), test(_EQUAL, *pair), result)
     return result
+
+
+RULES: Rules = {"nullif(numeric, int|decimal|numeric)": _nullif}

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from typing import LiteralString, TypeAlias
 
 import duckdb
@@ -12,6 +14,7 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
@@ -38,7 +41,7 @@ _WORD = re.compile(rb"\w*")
 
 
 class Context(TypedTree):
-    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
+    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked, *, checks_quotients: bool) -> None:
         super().__init__(connection=connection, checked=checked)
         self._source = checked.text.encode()
         self._parameters = max((int(name) for name in checked.parameters if name.isdecimal()), default=0)
@@ -51,6 +54,15 @@ class Context(TypedTree):
         names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
+        self.checks_quotients = checks_quotients
+        """Whether a single quotient gets the checks of a formula, in the place of `with_ordered_quotients`."""
+        self.compares_quotients = self.makes_floats_of_quotients = False
+        self.hidden_items = defaultdict[int, list[Node]](list)
+        """The hidden columns that each SELECT returns, by the number of its scope."""
+        self.hidden_sources = defaultdict[int, set[tuple[str, str]]](set)
+        """The table and the name of each hidden column that a SELECT reads."""
+        self.whole_rows: dict[tuple[int, str], Node] = {}
+        """By scope and alias, the row of a table without its hidden columns."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
         self.is_grouped_by_json = any(
             _GIVES_JSON.fullmatch(key.get("type_expr", {}).get("type_name", "").lower() or function_name(key))
@@ -152,6 +164,22 @@ class Context(TypedTree):
     def first_word(self, node: Node) -> str:
         found = _WORD.match(self._source, node.get("query_location", len(self._source)))
         return found[0].decode().lower() if found else ""
+
+    def is_aggregate(self, node: Node) -> bool:
+        """Is false for a window."""
+        is_call = node.get("class") == "FUNCTION" and not node.get("is_operator")
+        return is_call and fold(node["function_name"]) in self._aggregate_names
+
+    @cached_property
+    def _aggregate_names(self) -> set[str]:
+        sql = """SELECT DISTINCT function_name FROM duckdb_functions()
+            WHERE function_type = 'aggregate' OR regexp_matches(macro_definition, '(^|\\W)(sum|avg|string_agg)\\(')"""
+        return {name for (name,) in self.connection.execute(sql).fetchall()}
+
+    def is_ungrouped(self) -> bool:
+        """Returns whether the current node is computed for the rows before GROUP BY."""
+        is_early = self.place.clause in {"where_clause", "condition", "group_expressions"}
+        return is_early or (self.is_grouped and any(map(self.is_aggregate, self.place.parents)))
 
     def is_filter(self) -> bool:
         """Returns whether NULL and false have the same effect where the current node stands."""

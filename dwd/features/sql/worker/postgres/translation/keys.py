@@ -5,24 +5,32 @@ A *check* is a query that reads the rows a second time, sorts them by the key an
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import chain, zip_longest
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, count, zip_longest
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.worker.postgres.translation.fingerprints import (
+    fingerprint,
+    fingerprint_at,
+    is_false_tie,
+    with_fingerprints,
+)
+from dwd.features.sql.worker.postgres.translation.hidden_columns import name_at, table_of
 from dwd.features.sql.worker.postgres.translation.numerics import (
     are_too_close,
     bucket_of,
     failing_if,
     is_order_unknown,
     may_be_inexact,
+    note_compared,
 )
-from dwd.features.sql.worker.syntax.expressions import call, column, connected, fill, mapped, operands, select
+from dwd.features.sql.worker.syntax.expressions import STAR, call, column, connected, copied, fill, operands, select
 from dwd.features.sql.worker.syntax.scopes import (
-    Scope,
     alias_of,
     first_select,
     group_keys,
@@ -32,14 +40,15 @@ from dwd.features.sql.worker.syntax.scopes import (
     with_items,
 )
 
-_STAR = {"class": "STAR", "type": "STAR"}
+_Traced = tuple[Node, Node]
+"""A value and its fingerprint."""
 
 
 def checks_of(context: Context) -> list[tuple[Node, Node]]:
     """Returns each query that needs a check, with a check. That holds copies, so later changes do not reach it."""
     makers = {"SELECT_NODE": _of_select, "SET_OPERATION_NODE": _of_set_operation, "RECURSIVE_CTE_NODE": _of_recursion}
     queries = (node for node, _ in context.scopes.order if context.may_have_numerics and node.get("type") in makers)
-    return [(one, mapped(check, lambda _: None)) for one in queries for check in makers[one["type"]](context, one)]
+    return [(one, copied(check)) for one in queries for check in makers[one["type"]](context, one)]
 
 
 def attach(query: Node, check: Node) -> None:
@@ -54,29 +63,34 @@ def checked_subquery(context: Context, node: Node) -> Node | None:
     """Returns IN, ANY or ALL with a check, which compares the value with the rows that are near it."""
     query, value = node["subquery"]["node"], node["child"]
     values = arguments(value) if function_name(value) == "row" else [value]
-    table, tests = _table(query, len(values)), []
+    tests = []
     for at, (one, items) in enumerate(zip(values, _columns(query), strict=False)):
         if _is_inexact(context, one, *items):
-            may_aggregate = one["class"] != "COLUMN_REF" and context.place.clause not in {"where_clause", "condition"}
-            tests.append((_near_any_in_list if may_aggregate else _near_any)(one, _key(at), table))
-    return failing_if(mapped(connected("OR", *tests), lambda _: None), node) if tests else None
+            table = _table(with_fingerprints(context, query, [at]), len(values))
+            own = fingerprint(context, one, ungrouped=context.is_ungrouped())
+            may_aggregate = one["class"] != "COLUMN_REF" and not context.is_ungrouped()
+            tests.append((_near_any_in_list if may_aggregate else _near_any)((one, own), _traced(at), table))
+    return failing_if(copied(connected("OR", *tests)), node) if tests else None
 
 
-def _near_any(value: Node, key: Node, table: Node) -> Node:
-    buckets = call("unnest", call("list_value", bucket_of(key, -1), bucket_of(key, 1)))
-    rows = _table(select(key, buckets, from_table=table, modifiers=[{"type": "DISTINCT_MODIFIER"}]), 2)
-    is_near = fill("$1 = $2", bucket_of(value), _key(1))
-    return _exists(
-        select(_STAR, from_table=rows, where_clause=connected("AND", is_near, are_too_close(value, _key(0))))
-    )
+def _near_any(value: _Traced, key: _Traced, table: Node) -> Node:
+    buckets = call("unnest", call("list_value", bucket_of(key[0], -1), bucket_of(key[0], 1)))
+    rows = _table(select(*key, buckets, from_table=table, modifiers=[{"type": "DISTINCT_MODIFIER"}]), 3)
+    tests = fill("$1 = $2", bucket_of(value[0]), _key(2)), _are_unclear(value, (_key(0), _key(1)))
+    return _exists(select(STAR, from_table=rows, where_clause=connected("AND", *tests)))
 
 
-def _near_any_in_list(value: Node, key: Node, table: Node) -> Node:
+def _near_any_in_list(value: _Traced, key: _Traced, table: Node) -> Node:
     """Compares all pairs. The value stays outside of the subquery, to which count(*) or a window would belong."""
-    keys = fill("(SELECT 1)") | {"subquery": {"node": select(fill("list(DISTINCT $1)", key), from_table=table)}}
-    sql: LiteralString = """list_transform([row($1, $2)], lambda "#both":
-        list_bool_or(list_transform("#both"[2], lambda "#other": $3)))[1]"""
-    return fill(sql, value, keys, are_too_close(fill('"#both"[1]'), fill('"#other"')))
+    keys = fill("(SELECT 1)") | {"subquery": {"node": select(fill("list(DISTINCT ($1, $2))", *key), from_table=table)}}
+    sql: LiteralString = """list_transform([row($1, $2, $3)], lambda "#all":
+        list_bool_or(list_transform("#all"[3], lambda "#other": $4)))[1]"""
+    test = _are_unclear((fill('"#all"[1]'), fill('"#all"[2]')), (fill('"#other"[1]'), fill('"#other"[2]')))
+    return fill(sql, *value, keys, test)
+
+
+def _are_unclear(one: _Traced, other: _Traced, are_close: Callable[..., Node] = are_too_close) -> Node:
+    return connected("OR", are_close(one[0], other[0]), is_false_tie((one[0], other[0]), (one[1], other[1])))
 
 
 def joined_rows(context: Context, node: Node) -> Node | None:
@@ -87,14 +101,13 @@ def joined_rows(context: Context, node: Node) -> Node | None:
     first, second = tables = [table_of(context, context.scopes.of(one), one) for one in pair]
     if not first or not second or first is second or _has_constant(context, pair):
         return None
-    return _all_rows(*(select(one, from_table=table) for one, table in zip(pair, tables, strict=True)))
+    if not all(context.columns(context.scopes.of(pair[0]), one) for one in tables):  # one is lateral
+        return None
+    return _all_rows(*(_values(context, *each) for each in zip(pair, tables, strict=True)))
 
 
-def table_of(context: Context, scope: Scope, use: Node) -> Node:
-    """Returns the table of the scope that has the column, or an empty node."""
-    *qualifier, name = map(fold, use["column_names"][-2:])
-    tables = (one for one in tables_of(scope.source) if qualifier in ([], [fold(alias_of(one))]))
-    return next((one for one in tables if name in map(fold, context.columns(scope, one))), {})
+def _values(context: Context, use: Node, table: Node) -> Node:
+    return select(use, fingerprint(context, use, ungrouped=True) | {"alias": name_at(0)}, from_table=table)
 
 
 def _has_constant(context: Context, uses: Sequence[Node]) -> bool:
@@ -106,7 +119,7 @@ def _has_constant(context: Context, uses: Sequence[Node]) -> bool:
 def _of_select(context: Context, query: Node) -> Iterator[Node]:
     rows = query | {"cte_map": {}, "modifiers": []}
     groups = {field: value for field, value in rows.items() if field not in {"having", "qualify"}}
-    yield from _of_keys(context, groups, group_keys(query))
+    yield from _of_keys(context, _by_values(groups, []), group_keys(query))
     for one in query.get("modifiers", ()):
         if one["type"] == "DISTINCT_MODIFIER":
             keys = with_items(query, one.get("distinct_on_targets", [])) or query["select_list"]
@@ -128,9 +141,9 @@ def _of_select(context: Context, query: Node) -> Iterator[Node]:
 
 
 def _by_values(query: Node, values: Sequence[Node]) -> Node:
-    """Returns the query with a row for each value that an aggregate reads."""
+    """Returns the query with a row for each value that its groups or an aggregate read."""
     keys = [*query.get("group_expressions", ()), *(one for one in values if one["class"] != "CONSTANT")]
-    return query | {"group_expressions": keys, "group_sets": [list(range(len(keys)))]}
+    return query | {"group_expressions": keys, "group_sets": [list(range(len(keys)))], "is_by_values": True}
 
 
 def _resolved(query: Node, keys: Sequence[Node]) -> list[Node]:
@@ -154,9 +167,9 @@ def _of_order(
     partitions = [one for one in partitions if _is_key(one)]
     orders = [one for one in orders if _is_key(one["expression"])]
     keys = [*partitions, *(one["expression"] for one in orders)]
-    if inexact := [at for at, one in enumerate(orders) if may_be_inexact(context, one["expression"])]:
+    if inexact := [at for at, one in enumerate(orders) if note_compared(context, one["expression"])]:
         by_place = [one | {"expression": _key(at)} for at, one in enumerate(orders, len(partitions))]
-        table = _with_keys(query, keys)
+        table = _with_keys(context, query, keys)
         yield _order_check(table, list(map(_key, range(len(partitions)))), by_place, inexact, limit or {})
 
 
@@ -166,14 +179,13 @@ def _order_check(table: Node, partitions: list[Node], orders: list[Node], inexac
     for at in inexact:
         so_far = orders[: at + 1]
         *earlier, key = partitions + [one["expression"] for one in so_far]
-        following = fill("lead($1) OVER ()", key) | {"partitions": earlier, "orders": so_far[-1:]}
-        test = is_order_unknown(key, following)
+        test = _are_unclear(_traced(key["place"]), _following(key["place"], earlier, so_far[-1:]), is_order_unknown)
         if "limit" in limit:
             sql: LiteralString = "$1 AND ($2 - coalesce($3::BIGINT, 0) > $4::BIGINT) IS NOT TRUE"
             rank = fill("rank() OVER ()") | {"orders": so_far}
             test = fill(sql, test, rank, limit.get("offset") or fill("0"), limit["limit"])
         tests.append(test)
-    return select(_STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
+    return select(STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
 
 
 def _of_equalities(context: Context, condition: Node | None) -> Iterator[Node]:
@@ -190,16 +202,20 @@ def _calls(expressions: Sequence[Node]) -> Iterator[Node]:
 
 def _of_keys(context: Context, query: Node, keys: Sequence[Node]) -> Iterator[Node]:
     keys = list(filter(_is_key, keys))
-    if any(may_be_inexact(context, one) for one in keys):
-        yield _check(context, _with_keys(query, keys), [[one] for one in keys])
+    if note_compared(context, *keys):
+        yield _check(context, _with_keys(context, query, keys), [[one] for one in keys])
 
 
 def _is_key(node: Node) -> bool:
     return node["class"] != "CONSTANT" and not has_star(node)
 
 
-def _with_keys(query: Node, keys: Sequence[Node]) -> Node:
-    named = (one | {"alias": _name(at)} for at, one in enumerate(keys))
+def _with_keys(context: Context, query: Node, keys: Sequence[Node]) -> Node:
+    ungrouped = "is_by_values" in query
+    inexact = {at: one for at, one in enumerate(keys) if may_be_inexact(context, one)}
+    found = {name_at(at): fingerprint(context, one, ungrouped=ungrouped) for at, one in inexact.items()}
+    named = (one | {"alias": name} for name, one in [*zip(map(_name, count()), keys, strict=False), *found.items()])
+    query = _by_values(query, list(found.values())) if ungrouped else query
     return _table(query | {"select_list": [*query["select_list"], *named]}, 0)
 
 
@@ -218,23 +234,32 @@ def _of_joins(context: Context, query: Node, join: Node) -> Iterator[Node]:
         if _is_inexact(context, *uses):
             if _has_constant(context, uses):
                 raise unsupported("USING with a formula of constant quotients", "round it, or join with ON")
-            rows = _all_rows(*(select(column(key), from_table=side) for side in sides))
+            rows = _all_rows(*(_values(context, _key_of_side(context, query, side, key), side) for side in sides))
             yield _check(context, _table(rows, 1), [uses])
+
+
+def _key_of_side(context: Context, query: Node, side: Node, key: str) -> Node:
+    table = table_of(context, replace(context.scopes.of(query), source=side), column(key))
+    return column(*filter(None, (alias_of(table), key))) | {"scope": query["scope"]}
 
 
 def _of_set_operation(context: Context, query: Node) -> Iterator[Node]:
     columns = [] if "NAME" in query["setop_type"] else _columns(query)
-    if not any(_is_inexact(context, *items) for items in columns):
+    if not (traced := [at for at, items in enumerate(columns) if _is_inexact(context, *items)]):
         return
-    rows = _table(_all_rows(*query["children"]), len(columns))
+    rows = _table(with_fingerprints(context, _all_rows(*query["children"]), traced), len(columns))
+    only_keys = {"select_list": [STAR | {"exclude_list": list(map(name_at, traced))}]}
     if query["setop_type"] != "UNION" or not query.get("setop_all", True):
-        yield _check(context, rows, columns)
+        yield _check(context, rows, columns) | only_keys
         return
     places = {id(items[0]): at for at, items in enumerate(columns)}
     keys = _resolved(first_select(query), sort_keys(query))
     pairs = [(one, places[id(key)]) for one, key in zip(_orders(query), keys, strict=True) if id(key) in places]
     if inexact := [at for at, (_, place) in enumerate(pairs) if _is_inexact(context, *columns[place])]:
-        yield _order_check(rows, [], [one | {"expression": _key(at)} for one, at in pairs], inexact, _limit(query))
+        yield (
+            _order_check(rows, [], [one | {"expression": _key(at)} for one, at in pairs], inexact, _limit(query))
+            | only_keys
+        )
 
 
 def _of_recursion(context: Context, query: Node) -> list[Node]:
@@ -252,7 +277,7 @@ def _columns(query: Node) -> list[list[Node]]:
 
 
 def _is_inexact(context: Context, *items: Node) -> bool:
-    return any(not has_star(one) and may_be_inexact(context, one) for one in items)
+    return note_compared(context, *(one for one in items if not has_star(one)))
 
 
 def _check(context: Context, table: Node, columns: Sequence[Sequence[Node]]) -> Node:
@@ -260,10 +285,18 @@ def _check(context: Context, table: Node, columns: Sequence[Sequence[Node]]) -> 
     inexact = [at for at, items in enumerate(columns) if _is_inexact(context, *items)]
     kinds = ({context.kind(one) for one in items} for items in columns)
     exact = [_key(at) for at, found in enumerate(kinds) if found.isdisjoint({"numeric", "float"})]
-    tests = (
-        are_too_close(_key(at), fill("lag($1) OVER (ORDER BY $1)", _key(at)) | {"partitions": exact}) for at in inexact
-    )
-    return select(_STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
+    orders = {at: fill("rank() OVER (ORDER BY $1)", _key(at))["orders"] for at in inexact}
+    tests = (_are_unclear(_traced(at), _following(at, exact, orders[at])) for at in inexact)
+    return select(STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
+
+
+def _following(at: int, partitions: list[Node], orders: list[Node]) -> _Traced:
+    value, own = (fill("lead($1) OVER ()", one) | {"partitions": partitions, "orders": orders} for one in _traced(at))
+    return value, own
+
+
+def _traced(at: int) -> _Traced:
+    return _key(at), fingerprint_at(at)
 
 
 def _name(at: int) -> str:
@@ -271,7 +304,7 @@ def _name(at: int) -> str:
 
 
 def _key(at: int) -> Node:
-    return column(_name(at))
+    return column(_name(at)) | {"place": at}
 
 
 def _table(query: Node, keys: int) -> Node:

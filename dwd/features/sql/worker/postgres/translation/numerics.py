@@ -11,10 +11,17 @@ from collections.abc import Mapping, Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
-from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let, marked, may_be_marked, size_of
-from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill, mapped
+from dwd.features.sql.worker.postgres.translation.precision import (
+    IS_SHORT,
+    choices,
+    let,
+    marked,
+    may_be_marked,
+    size_of,
+)
+from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill
 
 _UNDECIDED: LiteralString = (
     "'#range: the result depends on digits of a numeric quotient, average or power beyond the 15th; "
@@ -57,7 +64,7 @@ _QUICK: Mapping[str, LiteralString] = {
         THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END""",
 }
 """Amounts of money need no logarithm. Each takes two operands, their result, and what to do with other numbers."""
-_IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4"
+_IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4 AND $1 <> $2"
 """Takes two values, and the errors that cancellation has left in them."""
 
 
@@ -78,11 +85,17 @@ def may_be_inexact(context: Context, node: Node) -> bool:
         return False
     origins = (context.scopes.definition(one) for one in (node, *context.scopes.united(node)))
     return any(
-        any(may_be_inexact(context, each) for each in branches(one))
-        if branches(one)
-        else function_name(one) not in {"/", "avg"} and not is_whole(context, one)
+        any(may_be_inexact(context, each) for each in choices(one))
+        if choices(one)
+        else (context.checks_quotients or function_name(one) not in {"/", "avg"}) and not is_whole(context, one)
         for one in origins
     )
+
+
+def note_compared(context: Context, *compared: Node) -> bool:
+    """Notes that the query sorts or matches by these values, and returns whether that needs a check."""
+    context.compares_quotients |= context.may_have_numerics and "numeric" in map(context.kind, compared)
+    return any(may_be_inexact(context, one) for one in compared)
 
 
 def computed(context: Context, name: str, *given: Node) -> Node:
@@ -104,7 +117,7 @@ def computed(context: Context, name: str, *given: Node) -> Node:
         slow = let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
         return fill(_QUICK[name], *terms, value, slow) if name in _QUICK else slow
 
-    formula = as_numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"is_formula": True}
+    formula = as_numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"formula": name}
     return formula | {"is_marked": True} if may_cancel else formula
 
 
@@ -131,25 +144,18 @@ def as_numeric(node: Node) -> Node:
     return node | {"postgres_kind": "numeric", "bound_type": "DOUBLE"}
 
 
-def compared(context: Context, node: Node, given: list[Node]) -> Node:
-    """Returns a comparison, BETWEEN or IN that fails where two values are too close to be told apart."""
-    first, *others = given
-    if any(context.kind(one) in {"float", "real"} for one in given):
-        return _with_operands(node, {id(one): as_float(context, one) for one in given})
-    tests = (
-        _is_tie(context, first, one) for one in others if may_be_inexact(context, first) or may_be_inexact(context, one)
-    )
-    return failing_if(connected("OR", *tests), node)
-
-
 def failing_if(is_undecided: Node, test: Node) -> Node:
     return fill(f"CASE WHEN $1 THEN {_UNDECIDED}::BOOLEAN ELSE $2 END", is_undecided, test) | {"bound_type": "BOOLEAN"}
+
+
+def number_failing_if(is_undecided: Node, value: Node) -> Node:
+    return as_numeric(fill(f"CASE WHEN $1 THEN {_UNDECIDED}::DOUBLE ELSE $2 END", is_undecided, value))
 
 
 def are_too_close(*pair: Node) -> Node:
     """Takes two values of any origin. Returns whether they differ here and may be equal in PostgreSQL."""
     return let(
-        lambda *values: _are_close(values, list(map(_error_of_marked, values)), or_equal=False),
+        lambda *values: _are_close(values, list(map(_error_of_marked, values))),
         *(cast(one, "DOUBLE") for one in pair),
     )
 
@@ -170,38 +176,29 @@ def bucket_of(value: Node, side: int = 0) -> Node:
     return let(lambda one: fill(sql, one, _error_of_marked(one), constant(side)), cast(value, "DOUBLE"))
 
 
-def _is_tie(context: Context, *pair: Node) -> Node:
+def is_tie(context: Context, *pair: Node) -> Node:
+    """Does what `are_too_close` does for two expressions of the query."""
+
     def test(*values: Node) -> Node:
-        errors = [_error(context, *each) for each in zip(pair, values, strict=True)]
-        return _are_close(values, errors, or_equal=_are_two_formulas(*pair))
+        return _are_close(values, [_error(context, *each) for each in zip(pair, values, strict=True)])
 
     return let(test, *(cast(one, "DOUBLE") for one in pair))
 
 
-def _are_close(values: Sequence[Node], errors: Sequence[Node], *, or_equal: bool) -> Node:
-    is_close = fill(_IS_CLOSE, *values, *errors)
-    if not or_equal:
-        is_close = connected("AND", is_close, fill("$1 <> $2", *values))
-    return fill("CASE WHEN $1 THEN $2 END", is_close, _are_long(values))
+def _are_close(values: Sequence[Node], errors: Sequence[Node]) -> Node:
+    return fill("CASE WHEN $1 THEN $2 END", fill(_IS_CLOSE, *values, *errors), _are_long(values))
 
 
 def _are_long(pair: Sequence[Node]) -> Node:
     return fill("NOT ($1 AND $2)", *(fill(IS_SHORT, one) for one in pair))
 
 
-def _with_operands(node: Node, changed: dict[int, Node]) -> Node:
-    return mapped(node, lambda one: changed.get(id(one)))
-
-
-def _are_two_formulas(*pair: Node) -> bool:
-    """Two formulas can give the same DOUBLE where PostgreSQL's last digits differ."""
-    first, second = ([function_name(part) for part in nodes(one)] for one in pair)
-    return first != second and all("is_formula" in one or function_name(one) == "/" for one in pair)
-
-
 def as_float(context: Context, value: Node) -> Node:
     """Returns the value without its lost digits and its step away from a short decimal, for a float or the client."""
-    return known_digits(context, value, value) if may_be_inexact(context, value) else value
+    if may_be_inexact(context, value):
+        return known_digits(context, value, value)
+    context.makes_floats_of_quotients |= context.may_have_numerics and context.kind(value) == "numeric"
+    return value
 
 
 def known_digits(context: Context, origin: Node, value: Node) -> Node:

@@ -37,6 +37,13 @@ def let(body: Callable[..., Node], *values: Node) -> Node:
     return fill('list_transform([$1], lambda "#terms": $2)[1]', call("row", *values), body(*variables))
 
 
+def values_of_let(node: Node) -> list[Node]:
+    """Returns the values of the variables, if the node has that form."""
+    given = arguments(node["children"][0]) if node["type"] == "ARRAY_EXTRACT" else []
+    is_let = given[1:] and given[1].get("lhs", {}).get("column_names") in (["#terms"], ["#operands"])
+    return arguments(arguments(given[0])[0]) if is_let else []
+
+
 def marked(value: Node, size: Node) -> Node:
     """Takes two variables. A value that has lost under six bits stays as it is, unless it happens to end in a mark."""
     sql: LiteralString = f"""CASE WHEN $2 <= 64 * abs($1) AND NOT {_MAY_END_IN_MARK} THEN $1
@@ -69,11 +76,15 @@ def _loss(value: Node) -> Node:
     return let(lambda bits: fill("($1 & -$1)::DOUBLE / $1 * 9007199254740992::DOUBLE", bits), fill(sql, value))
 
 
+def choices(node: Node) -> list[Node]:
+    """Returns the expressions of which the node takes one value, apart from its sign."""
+    return arguments(node) if node.get("function_name") in _CHOOSES_A_VALUE else branches(node)
+
+
 def may_be_marked(context: Context, node: Node) -> bool:
     if not context.may_have_numerics or context.kind(node) != "numeric":
         return False
     for origin in (context.scopes.definition(one) for one in (node, *context.scopes.united(node))):
-        sources = arguments(origin) if origin.get("function_name") in _CHOOSES_A_VALUE else branches(origin)
-        if "is_marked" in origin or any(may_be_marked(context, one) for one in sources):
+        if "is_marked" in origin or any(may_be_marked(context, one) for one in choices(origin)):
             return True
     return False

@@ -34,7 +34,7 @@ def expand_stars(context: Context, query: Node) -> None:
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
     merges = _merges(query["from_table"])
     has_formulas = context.may_have_numerics and any(
-        node.keys() & {"is_formula", "is_marked"} for node, _ in context.scopes.order
+        node.keys() & {"formula", "is_marked"} for node, _ in context.scopes.order
     )
     for at, item in reversed(list(enumerate(items))) if renames or merges or has_formulas else ():
         found = _of_star(context, scope, item)

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from typing import LiteralString
 
+from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
 from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, corrected, is_whole, size_from
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, mapped
+from dwd.features.sql.worker.postgres.translation.quotients import quotient
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill, has_more_nodes
 
+AVERAGED_NODES_MAX = 20_000
+_MAY_WRAP = frozenset({"select_list", "having", "modifiers", "qualify"})
 _SQUARE: LiteralString = "CASE WHEN $1 BETWEEN -1e14::DOUBLE AND 1e14::DOUBLE THEN $1::HUGEINT * $1 END"
 """Ten billion such squares fit into a HUGEINT."""
 _VARIANCE: LiteralString = """CASE WHEN $1 > $4
@@ -22,8 +26,18 @@ def _sum(context: Context, value: Node) -> Node | None:
     if not _may_be_wrapped(context, value) or is_whole(context, value):
         return None
     name = context.node["function_name"].lower()
-    total = call(f"f{name}", _copy(value), like=context.node)
+    total = call(f"f{name}", cast(value, "DOUBLE"), like=context.node)
     return _marked(let(corrected, total, *_size_and_exactness(context, name, value)))
+
+
+def _average(context: Context, value: Node) -> Node | None:
+    """DuckDB's own average can be a step beside the nearest DOUBLE, and then differs from an equal number."""
+    if context.place.clause not in _MAY_WRAP:
+        return None
+    if has_more_nodes(value, AVERAGED_NODES_MAX):  # each level doubles those within it
+        raise Failure.TOO_COMPLEX.error("the argument of avg is too complex", hint="compute it in a WITH query")
+    total, count = call("sum", value, like=context.node), copied(call("count", value, like=context.node))
+    return quotient(total, count, digits_of(context.type_of(value))[1]) | {"is_average": True}
 
 
 def _spread(context: Context, value: Node) -> Node | None:
@@ -40,9 +54,9 @@ def _spread(context: Context, value: Node) -> Node | None:
         sql: LiteralString = "CASE WHEN $1 < 1e14::DOUBLE THEN $2 ELSE $3 END"
         return fill(sql, largest, exact if is_variance else call("sqrt", exact), corrected(spread, size, is_exact))
 
-    parts = [call(name, _copy(value), like=like), *_size_and_exactness(context, "max", value)]
+    parts = [call(name, cast(value, "DOUBLE"), like=like), *_size_and_exactness(context, "max", value)]
     if context.kind(value) == "int" and not like.get("distinct"):
-        count, total, squared = (mapped(value, lambda _: None) for _ in range(3))
+        count, total, squared = (copied(value) for _ in range(3))
         square = let(lambda one: fill(_SQUARE, one), squared)
         parts += call("count", count, like=like), call("sum", total, like=like), call("sum", square, like=like)
     return _marked(let(result, *parts))
@@ -52,7 +66,7 @@ def _may_be_wrapped(context: Context, value: Node) -> bool:
     """PIVOT allows no expression around an aggregate, and nested ones would multiply the query."""
     subqueries = (part for one in nodes(value) if "subquery" in one for part in nodes(one))
     is_nested = any(one.get("function_name") == "bool_and" for one in subqueries)
-    return not is_nested and context.place.clause in {"select_list", "having", "modifiers", "qualify"}
+    return not is_nested and context.place.clause in _MAY_WRAP
 
 
 def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[Node, Node]:
@@ -62,15 +76,16 @@ def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[N
 
 
 def _copy(value: Node) -> Node:
-    """Each aggregate gets a copy, because a repeated operand would move into a lambda around them."""
-    return cast(mapped(value, lambda _: None), "DOUBLE")
+    """Each further aggregate gets a copy, because a repeated operand would move into a lambda around them."""
+    return cast(copied(value), "DOUBLE")
 
 
 def _marked(node: Node) -> Node:
-    return as_numeric(node) | {"is_marked": True}
+    return as_numeric(node) | {"is_marked": True, "is_statistic": True}
 
 
 RULES: Rules = {
     "sum avg(numeric)": _sum,
+    "avg(int|decimal)": _average,
     "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal|numeric)": _spread,
 }

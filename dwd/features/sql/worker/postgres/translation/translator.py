@@ -19,6 +19,7 @@ from dwd.features.sql.worker.postgres.translation import (
     aggregates,
     arithmetic,
     arrays,
+    comparisons,
     documents,
     json_building,
     keys,
@@ -38,8 +39,10 @@ from dwd.features.sql.worker.postgres.translation.columns import (
 from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches
 from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates, guard_subqueries
+from dwd.features.sql.worker.postgres.translation.hidden_columns import table_of, with_hidden_columns
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
+from dwd.features.sql.worker.postgres.translation.quotients import with_ordered_quotients
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
 from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
 from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
@@ -49,6 +52,7 @@ _RULES: Rules = {
     **aggregates.RULES,
     **arithmetic.RULES,
     **arrays.RULES,
+    **comparisons.RULES,
     **documents.RULES,
     **json_building.RULES,
     **patterns.RULES,
@@ -64,7 +68,26 @@ for _signature in _RULES:
 
 def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
-    context = Context(connection, checked)
+    context = _with_rules(Context(connection, checked, checks_quotients=False), checked, position)
+    if context.compares_quotients and context.makes_floats_of_quotients:  # a float must not inherit their order
+        context = _with_rules(Context(connection, checked, checks_quotients=True), checked, position)
+    context.tree = with_hidden_columns(context)
+    context.tree = without_overflow(context.tree)
+    guard_subqueries(context)
+    if context.compares_quotients and not context.checks_quotients:
+        context.tree = with_ordered_quotients(context.tree)
+    text = printed(connection, context.tree)
+    tree, names = context.confirmed(text)
+    values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
+
+    def original(offset: int) -> int:
+        found = _counterpart(offset, tree, context.tree)
+        return 0 if found is None else position(found)
+
+    return replace(checked, text=text, tree=tree, values=values, edits=()), original
+
+
+def _with_rules(context: Context, checked: Checked, position: Position) -> Context:
     ColumnNames(context, checked.text).assign()
     for node, place in context.scopes.order:
         context.place = place
@@ -79,22 +102,14 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
     format_result(context)
     for query, check in checks:
         keys.attach(query, check)
-    context.tree = without_overflow(context.tree)
-    guard_subqueries(context)
-    text = printed(connection, context.tree)
-    tree, names = context.confirmed(text)
-    values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
-
-    def original(offset: int) -> int:
-        found = _counterpart(offset, tree, context.tree)
-        return 0 if found is None else position(found)
-
-    return replace(checked, text=text, tree=tree, values=values, edits=()), original
+    return context
 
 
 def _translate(context: Context, node: Node) -> None:
     """Changes the node in place, because scopes refer to it."""
     new = None
+    if "column_names" in node and "scope" in node:
+        context.scopes.correlate(node, lambda scope: table_of(context, scope, node))
     if sorted_by := sort_keys(node):
         require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, sorted_by))
     if "class" in node and any(map(context.is_jsonb, branches(node))):
