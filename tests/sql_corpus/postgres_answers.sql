@@ -1789,7 +1789,7 @@ with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 6, 2), (
 with y as (select id, p / q * r v from (values (1, 1.0, 3, 2), (2, 2.0, 3, 1), (3, 1.0, 3, 2)) x(id, p, q, r)) select id, (select count(*) from y b where b.v <= y.v) from y order by 1 -- refused
 select id from (values (1, 3.98, 3), (2, 7.96, 6), (3, 3.98, 3), (4, 3.97, 3), (5, 7.94, 6)) x(id, p, q) order by p / q * 1.19, id -- refused
 
--- Both together
+-- Equal quotients and guarded subqueries in larger queries
 select case when count(*)>1 then (select i from t where id=1) end from t a join t b on a.id=b.id
 select a.o, case when count(*)>0 then count(*)*100.0/(select count(*)/1 from t) end from t a join t b on a.id=b.id group by a.o order by 1
 select a.o from t a join t b on a.id=b.id group by a.o having count(*)>5 or max(a.i) > (select i from t where id=4) order by 1
@@ -1827,3 +1827,24 @@ select count(distinct (a/b)::float8), max(a/b) > min(a/b) from (values (3.98,3),
 select a/b = 398/300::float8 from (values (3.98,3),(7.96,6)) v(a,b) order by a/b -- refused
 select g, avg(x/3.0) from (values (1,1),(2,1),(2,1)) v(g,x) group by g order by 2, 1
 select g from (values (1,2),(2,1)) v(g,x) order by x/3.0*(3-x)+1, g -- refused
+
+-- Operands beyond 15 digits, volatile arguments, and whole rows
+select floor(avg(1700000000123)), avg(1700000000123) = 1700000000123 from generate_series(1, 5303)
+select round(avg(x)), round(sum(x) / count(*)) from (select 1700000000000 + g x from generate_series(1, 100000) g) z
+select count(*) from (select n, floor(avg('19'::text::numeric)) a from generate_series(1, 300) n, generate_series(1, n) g group by n) z where a <> 19
+select sum(floor((1700000000000000 + g * 997) / 1000.0) - 1700000000000), count(*) filter (where (1700000000000000 + g) / 1000.0 > 1700000000000.5) from generate_series(-2000, 2000) g
+select g, floor((1700000000123 * 100000 + g) / 100000.0), ceil((1700000000123 * 100000 + g) / -100000.0), (1700000000123 * 100000 + g) / 100000.0 = 1700000000123 from generate_series(-20, 20) g order by g
+select g, round((1700000000123 * 100000 + 50000 + g) / 100000.0), round((1700000000123 * 100000 + 5000 + g) / 100000.0, 1), ((1700000000123 * 100000 + 50000 + g) / 100000.0)::bigint from generate_series(-20, 20) g order by g
+select g, (9000000000000000001 - g) / 7000000.0, 5.5 / (100000000000000000 + g), (g * 1000000000000000000) / 3000000000000000000.0 from generate_series(-3, 3) g order by 2, 1
+select a, b from generate_series(1, 40) a, generate_series(1, 40) b order by a * 37000000000000000 / (b * 1000.0), a, b
+select z is null, z is not null from (select null::int x) z
+select id, t is null, t is not null from t order by id
+select x.id from t x left join t y on y.id = x.id + 1 where y is null order by 1
+select avg(case when random() < 0.5 then 10 end), stddev(case when random() < 0.5 then 10 end) from generate_series(1, 1000)
+select case when count(*) filter (where exists (select 1 from t where i = 0)) > 1 then (select s from t where id = 1) end from t
+select o from t group by o having sum((select 1)) < 2 or sum(n) > (select sum(n) / 2 from t) order by o
+select coalesce(sum((select n from t u where u.id = t.id)), (select n from t where id = 1)) from t
+select o from t group by o having count(*) filter (where id in (select id from t where i > 0)) > 0 or sum(n) > (select sum(n) / 2 from t) order by o
+select count(*) from (select n, floor(avg(1700000000123457)) a from generate_series(1,100) n, generate_series(1,n) g group by n) z where a<>1700000000123457
+select avg(nullif(floor(random()*2)::int,0)) from generate_series(1,10000)
+select nullif(1 / 4.0, '0.25'), nullif(1 / 4.0 * 2, 0.5::float8), nullif(n / 2, null) from t order by id

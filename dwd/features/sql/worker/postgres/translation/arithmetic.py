@@ -10,7 +10,7 @@ from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole, signed
-from dwd.features.sql.worker.postgres.translation.quotients import quotient
+from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
@@ -46,13 +46,13 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
-    if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and max(scales) > 9)):
+    if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and max(scales) > SCALE_MAX)):
         if name == "/" or not all(is_whole(context, one) for one in (left, right)):
             return _of_numerics(context, left, right)
     elif name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "/" and kinds <= {"int", "decimal"}:
-        return quotient(left, right, max(scales))
+        return quotient(context, left, right)
     elif name == "*" and min(scales) >= FREE_SCALE:
         left, right = fill(_NARROWED, left), fill(_NARROWED, right)
     elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(one or 10 for one in widths):

@@ -19,7 +19,8 @@ from dwd.features.sql.worker.postgres.translation.numerics import (
     note_compared,
     number_failing_if,
 )
-from dwd.features.sql.worker.postgres.translation.precision import may_be_marked
+from dwd.features.sql.worker.postgres.translation.precision import let, may_be_marked
+from dwd.features.sql.worker.postgres.translation.text_forms import fields_of, is_whole_row
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
@@ -27,6 +28,7 @@ from dwd.features.sql.worker.syntax.expressions import (
     constant,
     evaluating_once,
     fill,
+    is_volatile,
     literal_of,
     mapped,
     operands,
@@ -94,8 +96,9 @@ def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Fai
 
 
 def _nullif(context: Context, *given: Node) -> Node | None:
-    if not _needs_check(context, given):
-        return None
+    if not context.may_have_numerics or context.kind(given[0]) != "numeric" or not _needs_check(context, given):
+        is_changing = any(map(is_volatile, nodes(given[0])))  # DuckDB would compute it twice
+        return let(lambda *both: call("nullif", *both), *given) if is_changing else None
     checked = _compared(context, context.node, given, number_failing_if)
     return checked | {"is_marked": True} if may_be_marked(context, given[0]) else checked
 
@@ -111,10 +114,12 @@ def _is_cast_to_json(node: Node) -> bool:
     return str(node.get("type_expr", {}).get("type_name", "")).lower() == "json"
 
 
-def null_test(_: Context, node: Node) -> Node | None:
+def null_test(context: Context, node: Node) -> Node | None:
     """A row is NULL, or is not NULL, if that holds for all of its fields."""
     (row,) = node["children"]
     fields = arguments(row) if function_name(row) == "row" else []
+    if is_whole_row(context, row):
+        fields = list(fields_of(context, row).values())
     return connected("AND", *(node | {"children": [one]} for one in fields)) if fields else None
 
 
@@ -140,4 +145,4 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
     return result
 
 
-RULES: Rules = {"nullif(numeric, int|decimal|numeric)": _nullif}
+RULES: Rules = {"nullif(_, _)": _nullif}

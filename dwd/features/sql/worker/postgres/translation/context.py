@@ -55,7 +55,7 @@ class Context(TypedTree):
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
         self.checks_quotients = checks_quotients
-        """Whether a single quotient gets the checks of a formula, in the place of `with_ordered_quotients`."""
+        """Whether a single quotient gets the checks of a formula, in the place of PostgreSQL's order."""
         self.compares_quotients = self.makes_floats_of_quotients = False
         self.hidden_items = defaultdict[int, list[Node]](list)
         """The hidden columns that each SELECT returns, by the number of its scope."""

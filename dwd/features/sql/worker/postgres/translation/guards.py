@@ -100,8 +100,8 @@ class _Guardian:
 
     def _filter(self, query: Node, node: Node, guards: Guards) -> None:
         """Moves the node into a subquery of its own, which DuckDB joins only with the rows that pass."""
-        guards = tuple(takewhile(lambda one: _may_move(query, one), guards))
-        if not guards or not _may_move(query, node.get("child", {})):
+        guards = tuple(takewhile(lambda one: self._may_move(query, one), guards))
+        if not guards or not self._may_move(query, node.get("child", {})):
             return
         is_needed = column(f"#needed{sum('is_guarded' in one for one in nodes(node))}")
         passes = self._from_outside(query, _if_all(guards, fill("true"))) | {"alias": name_of(is_needed)}
@@ -111,6 +111,15 @@ class _Guardian:
         rows = select(moved, from_table={"type": "SUBQUERY", "subquery": {"node": select(passes)}})
         wrapper = {"subquery": {"node": rows | {"where_clause": is_needed}}, "is_guarded": True}
         _replace(node, fill("(SELECT 1)") | wrapper)
+
+    def _may_move(self, query: Node, node: Node) -> bool:
+        """Returns whether `_from_outside` can keep the meaning of an expression."""
+        if node.get("class") == "WINDOW" or node.get("type") == "GROUPING_FUNCTION":
+            return False
+        if self._context.is_aggregate(node):
+            return not any("subquery" in one for one in nodes(node))
+        is_rolled_up = query.get("group_sets", ())[1:] and "class" in node and _is_computed_key(query, node)
+        return not is_rolled_up and all(self._may_move(query, one) for one in operands(node))
 
     def _from_outside(self, query: Node, expression: Node) -> Node:
         """Returns a copy that means the same in a subquery.
@@ -241,14 +250,6 @@ def _repeatable(guards: Guards) -> Guards:
     sizes = accumulate(sum(1 for _ in nodes(one)) for one in guards[:GUARDS_MAX])
     fitting = (one for one, size in zip(guards, sizes, strict=False) if size <= GUARD_NODES_MAX)
     return tuple(takewhile(lambda one: not any(map(is_volatile, nodes(one))), fitting))
-
-
-def _may_move(query: Node, expression: Node) -> bool:
-    """In a subquery, a window would see other rows, and a computed key would not know of ROLLUP."""
-    if expression.get("class") == "WINDOW" or expression.get("type") == "GROUPING_FUNCTION":
-        return False
-    is_rolled_up = query.get("group_sets", ())[1:] and "class" in expression and _is_computed_key(query, expression)
-    return not is_rolled_up and all(_may_move(query, one) for one in operands(expression))
 
 
 def _may_fail(node: Node) -> bool:

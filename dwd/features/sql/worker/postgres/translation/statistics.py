@@ -8,10 +8,19 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
-from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, corrected, is_whole, size_from
+from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, computed, corrected, is_whole, size_from
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let
-from dwd.features.sql.worker.postgres.translation.quotients import quotient
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill, has_more_nodes
+from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    constant,
+    copied,
+    digits_of,
+    fill,
+    has_more_nodes,
+    is_volatile,
+)
 
 AVERAGED_NODES_MAX = 20_000
 _MAY_WRAP = frozenset({"select_list", "having", "modifiers", "qualify"})
@@ -32,12 +41,14 @@ def _sum(context: Context, value: Node) -> Node | None:
 
 def _average(context: Context, value: Node) -> Node | None:
     """DuckDB's own average can be a step beside the nearest DOUBLE, and then differs from an equal number."""
-    if context.place.clause not in _MAY_WRAP:
+    if not _may_be_repeated(context):
         return None
     if has_more_nodes(value, AVERAGED_NODES_MAX):  # each level doubles those within it
         raise Failure.TOO_COMPLEX.error("the argument of avg is too complex", hint="compute it in a WITH query")
     total, count = call("sum", value, like=context.node), copied(call("count", value, like=context.node))
-    return quotient(total, count, digits_of(context.type_of(value))[1]) | {"is_average": True}
+    if digits_of(context.type_of(value))[1] > SCALE_MAX:
+        return computed(context, "/", total, count)
+    return quotient(context, total, count) | {"is_average": True}
 
 
 def _spread(context: Context, value: Node) -> Node | None:
@@ -62,11 +73,16 @@ def _spread(context: Context, value: Node) -> Node | None:
     return _marked(let(result, *parts))
 
 
+def _may_be_repeated(context: Context) -> bool:
+    """PIVOT allows no expression around an aggregate, and random() would give each copy other rows."""
+    return context.place.clause in _MAY_WRAP and not any(map(is_volatile, nodes(context.node)))
+
+
 def _may_be_wrapped(context: Context, value: Node) -> bool:
-    """PIVOT allows no expression around an aggregate, and nested ones would multiply the query."""
+    """Nested aggregates would multiply the query."""
     subqueries = (part for one in nodes(value) if "subquery" in one for part in nodes(one))
     is_nested = any(one.get("function_name") == "bool_and" for one in subqueries)
-    return not is_nested and context.place.clause in _MAY_WRAP
+    return not is_nested and _may_be_repeated(context)
 
 
 def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[Node, Node]:

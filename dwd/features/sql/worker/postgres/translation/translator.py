@@ -42,7 +42,7 @@ from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates
 from dwd.features.sql.worker.postgres.translation.hidden_columns import table_of, with_hidden_columns
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
-from dwd.features.sql.worker.postgres.translation.quotients import with_ordered_quotients
+from dwd.features.sql.worker.postgres.translation.quotients import with_exact_quotients
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
 from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
 from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
@@ -74,8 +74,8 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
     context.tree = with_hidden_columns(context)
     context.tree = without_overflow(context.tree)
     guard_subqueries(context)
-    if context.compares_quotients and not context.checks_quotients:
-        context.tree = with_ordered_quotients(context.tree)
+    are_ordered = context.compares_quotients and not context.checks_quotients
+    context.tree = with_exact_quotients(context.tree, are_ordered=are_ordered)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
