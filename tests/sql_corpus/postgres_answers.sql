@@ -1848,3 +1848,4 @@ select o from t group by o having count(*) filter (where id in (select id from t
 select count(*) from (select n, floor(avg(1700000000123457)) a from generate_series(1,100) n, generate_series(1,n) g group by n) z where a<>1700000000123457
 select avg(nullif(floor(random()*2)::int,0)) from generate_series(1,10000)
 select nullif(1 / 4.0, '0.25'), nullif(1 / 4.0 * 2, 0.5::float8), nullif(n / 2, null) from t order by id
+select case when n/7*100 > i/3.0 then 'a' else 'b' end g, count(*) from t group by case when n/7*100 > i/3.0 then 'a' else 'b' end order by 1

@@ -90,7 +90,7 @@ def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Fai
                 fingerprints += (fingerprint(context, one, ungrouped=context.is_ungrouped()) for one in (first, other))
                 is_false = is_false_tie((first, other), (fingerprints[-2], fingerprints[-1]))
                 tests.append(fill("CASE WHEN $1 = $2 THEN $3 END", first, other, is_false))
-    if context.is_ungrouped():  # these may stand in a lambda, where only ties compute them
+    if context.place.clause in {"where_clause", "condition"}:  # in the lambda, only ties compute them
         fingerprints = [one for one in fingerprints if any("subquery" in part for part in nodes(one))]
     return evaluating_once(failing(connected("OR", *tests), node), [*given, *fingerprints])
 
