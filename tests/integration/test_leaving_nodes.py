@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
+import os
+import signal
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
+from dwd.runtime.processes import is_zombie, resident_bytes
 from tests.integration.clients import Load, bucket, client_at, content
-from tests.integration.harness import Cluster, Ran, until
+from tests.integration.harness import Cluster, Ran, clock, until
 from tests.integration.install import Node
 
 SAFETY, CONFLICT = 4, 8
@@ -131,7 +132,7 @@ def test_the_last_node_stops_soon_when_the_quorum_is_gone_and_clients_wait(
         seconds = _seconds_to_stop(pid)
         cluster.start_all(["n1", "n2", "n3"])
         cluster.wait_healthy()
-        assert seconds < 5.0, "about 2 s; the machine may be loaded"
+        assert seconds < 5.0, "about 3 s, or 4 s with gateway workers"
 
 
 def _try_to_put(s3: Any, name: str) -> None:
@@ -142,11 +143,8 @@ def _try_to_put(s3: Any, name: str) -> None:
 
 
 def _seconds_to_stop(pid: int) -> float:
-    code = (
-        "import os, signal, sys, time\npid = int(sys.argv[1])\nbegan = time.monotonic()\nos.kill(pid, signal.SIGTERM)\n"
-        "while os.path.exists(f'/proc/{pid}'):\n    time.sleep(0.02)\nprint(time.monotonic() - began)\n"
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", code, str(pid)], capture_output=True, text=True, check=True, timeout=60
-    )
-    return float(done.stdout)
+    """A zombie has stopped: the init process of a container may take seconds to collect it."""
+    began = clock.monotonic()
+    os.kill(pid, signal.SIGTERM)
+    until("the daemon has ended", lambda: not resident_bytes(pid) or is_zombie(pid))
+    return clock.monotonic() - began

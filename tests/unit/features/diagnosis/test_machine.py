@@ -69,6 +69,12 @@ def test_lowest_limit_counts_when_control_groups_set_some(tmp_path: Path, files:
     assert (found.memory_limit, found.cores, found.resident, found.swapped) == (64 * MIB, 0.5, 2 * MIB, MIB)
 
 
+def test_memory_of_child_processes_counts_as_the_daemons(tmp_path: Path) -> None:
+    files = {f"proc/{name}/status": f"VmRSS:\t {size} kB\n" for name, size in (("self", 1024), (7, 2048), (8, 4096))}
+    files[f"proc/self/task/{os.getpid()}/children"] = "7 8 9 "  # the last one has just exited
+    assert system.process(lay(tmp_path, files)).resident == 7 * MIB
+
+
 def test_machine_counts_when_a_sandbox_hides_everything(tmp_path: Path) -> None:
     found = system.process(tmp_path)
     assert (found.memory_limit > 64 * MIB, found.cores >= 1, found.boot) == (True, True, "")
