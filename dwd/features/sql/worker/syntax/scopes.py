@@ -184,7 +184,8 @@ def outline(node: Node) -> tuple[object, ...]:
     """Is equal for an expression and its repetition in GROUP BY."""
     parts = (one for one in nodes(node) if "class" in one)
     names = (one.get("function_name") or one.get("column_names", [one["type"]])[-1] for one in parts)
-    return *map(fold, names), *(one.get("text") or one.get("identifier") for one in nodes(node))
+    values = (one.get("text") or one.get("identifier") for one in nodes(node))
+    return tuple(map(fold, names)) + tuple(values)
 
 
 def sort_keys(node: Node) -> list[Node]:
