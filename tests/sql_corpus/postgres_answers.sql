@@ -1835,7 +1835,7 @@ select count(*) from (select n, floor(avg('19'::text::numeric)) a from generate_
 select sum(floor((1700000000000000 + g * 997) / 1000.0) - 1700000000000), count(*) filter (where (1700000000000000 + g) / 1000.0 > 1700000000000.5) from generate_series(-2000, 2000) g
 select g, floor((1700000000123 * 100000 + g) / 100000.0), ceil((1700000000123 * 100000 + g) / -100000.0), (1700000000123 * 100000 + g) / 100000.0 = 1700000000123 from generate_series(-20, 20) g order by g
 select g, round((1700000000123 * 100000 + 50000 + g) / 100000.0), round((1700000000123 * 100000 + 5000 + g) / 100000.0, 1), ((1700000000123 * 100000 + 50000 + g) / 100000.0)::bigint from generate_series(-20, 20) g order by g
-select g, (9000000000000000001 - g) / 7000000.0, 5.5 / (100000000000000000 + g), (g * 1000000000000000000) / 3000000000000000000.0 from generate_series(-3, 3) g order by 2, 1
+select g, (9000000000000000001 - g) / 7000000.0, 5.5 / (100000000000000000 + g), (g * 1000000000000000000) / 3000000000000000000.0 from generate_series(-3, 3) g order by 2, 1 -- refused
 select a, b from generate_series(1, 40) a, generate_series(1, 40) b order by a * 37000000000000000 / (b * 1000.0), a, b
 select z is null, z is not null from (select null::int x) z
 select id, t is null, t is not null from t order by id
@@ -1849,3 +1849,9 @@ select count(*) from (select n, floor(avg(1700000000123457)) a from generate_ser
 select avg(nullif(floor(random()*2)::int,0)) from generate_series(1,10000)
 select nullif(1 / 4.0, '0.25'), nullif(1 / 4.0 * 2, 0.5::float8), nullif(n / 2, null) from t order by id
 select case when n/7*100 > i/3.0 then 'a' else 'b' end g, count(*) from t group by case when n/7*100 > i/3.0 then 'a' else 'b' end order by 1
+select count(*) from generate_series(1, 300) g where g / (g * 12345678901234567::numeric) <> 1 / 12345678901234567::numeric -- refused
+select count(*) from generate_series(1, 300) g where (g * 1234567891.0) / (g * 1234567891000000000::numeric) <> 0.000000001
+select count(*) from generate_series(1, 300) g where (g * 12345678912345678912345678::numeric * 7) / (g * 12345678912345678912345678::numeric) <> 7
+select count(*) from generate_series(1, 300) g where floor((g * 12345678912345678912345678::numeric * 7) / (g * 12345678912345678912345678::numeric)) <> 7
+select count(*) from generate_series(1, 300) g where (g * 1234567891.0) / (g * 1234567891000000000::numeric(28, 0)) <> 0.000000001
+select count(*) from generate_series(1, 300) g where (g * 12345678912345678912345678::numeric(30, 0) * 7) / (g * 12345678912345678912345678::numeric(30, 0)) <> 7

@@ -31,6 +31,7 @@ ANSWERS = {
     "(select floor(avg(1700000000123)) from generate_series(1, 5303))": "1700000000123",
     "(select avg(10) filter (where random() < 0.5) from generate_series(1, 1000))": "10",
     "(select count(*) from t where t is not null)": "4",
+    "(select bool_and(g * 1234567891.0 / (g * 1234567891000000000::numeric) = 1e-9) from range(1, 300) r(g))": "t",
     "round(2.01 / 2, 2)": "1.01",
     "29 / 100.0 * 100 >= 29": "t",
     "round((1.0005 / 1 - 1) * 100, 1)": "0.1",

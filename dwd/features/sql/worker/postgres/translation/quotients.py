@@ -24,8 +24,14 @@ _MANTISSA: LiteralString = "round(abs($1) / pow(10000, floor(log10(abs($1)) / 4)
 _WEIGHT: LiteralString = "floor(log10(abs($1)) / 4)::INT"
 _PLACES: LiteralString = "greatest(14 - floor(log10(abs($1)))::INT, 0)"
 """The decimals of a number with 15 digits."""
-_OF_WIDE: LiteralString = """CASE WHEN greatest(abs($1), abs($2)) >= 1e15::DOUBLE AND abs($2) < 1e22::DOUBLE
-    AND abs($1) < 1e28::DOUBLE AND abs($1 / $2) BETWEEN 1e-8::DOUBLE AND 9e15::DOUBLE THEN $3 ELSE $1 / $2 END"""
+_OF_WIDE: LiteralString = """CASE WHEN greatest(abs($1), abs($2)) < 1e15::DOUBLE OR $1 = 0 OR $2 = 0 THEN $1 / $2
+    WHEN abs($2) < 1e22::DOUBLE AND abs($1) < 1e28::DOUBLE AND abs($1 / $2) BETWEEN 1e-8::DOUBLE AND 9e15::DOUBLE
+    THEN $3 WHEN abs($1 / $2) < 9e15::DOUBLE THEN sign($1 / $2) * $4 ELSE $1 / $2 END"""
+_REDUCED: LiteralString = """CASE WHEN greatest($1, $2) > 9e15::DOUBLE
+    AND abs($1 / $2 - round($1 / $2, 11 - floor(log10($1 / $2))::INT)) < $1 / $2 * 1e-15::DOUBLE
+    THEN '#range: the operands of a numeric quotient have too many digits; cast one to float8'::DOUBLE
+    ELSE $1 / $2 END"""
+"""Takes operands without a common factor. It fails where they are rounded, and the result is near a short decimal."""
 _BETWEEN_DECIMALS: LiteralString = """CASE WHEN $4 THEN $1 / $3 WHEN $5 THEN ($1 + 1) / $3
     ELSE least(greatest(($1 + $2) / $3, nextafter($1 / $3, 1e300::DOUBLE)), nextafter(($1 + 1) / $3, 0)) END"""
 """Takes 15 digits as an integer, the fraction after them, their unit, and whether PostgreSQL rounds down or up."""
@@ -78,7 +84,14 @@ def _divided(node: Node, *given: Node) -> Node:
     whole = [_whole(node, one) for one in given]
     if not node["is_wide"]:
         return fill("$1 / $2", *whole)
-    return fill(_OF_WIDE, *whole, let(partial(_of_integers, node), fill("$1 / $2", *whole), *given))
+    exact = let(partial(_of_integers, node), fill("$1 / $2", *whole), *given)
+    return fill(_OF_WIDE, *whole, exact, let(_reduced, *(_integer(node, one) for one in given)))
+
+
+def _reduced(*given: Node) -> Node:
+    """Divides integers that are too large to be shifted by 15 digits."""
+    parts = (fill("($1 // gcd($2, $3))::DOUBLE", one, *given) for one in given)
+    return let(lambda *both: fill(_REDUCED, *both), *parts)
 
 
 def _of_integers(node: Node, estimate: Node, dividend: Node, divisor: Node) -> Node:
