@@ -132,7 +132,7 @@ def test_the_last_node_stops_soon_when_the_quorum_is_gone_and_clients_wait(
         seconds = _seconds_to_stop(pid)
         cluster.start_all(["n1", "n2", "n3"])
         cluster.wait_healthy()
-        assert seconds < 5.0, "about 3 s, or 4 s with gateway workers"
+        assert seconds < 5.0, "the machine may be loaded"
 
 
 def _try_to_put(s3: Any, name: str) -> None:

@@ -168,7 +168,7 @@ def _chosen(node: Node, of: Callable[[Node], Node]) -> Node:
 
 
 def _hash(label: str, *given: Node) -> Node:
-    """Hashes each part again, because DuckDB's hash of several values lets equal ones cancel."""
+    """Returns a hash that depends on the label, the values and their order."""
     result = call("hash", constant(zlib.crc32(label.encode())))
     for one in given:
         result = call("hash", call("hash", result, one))
