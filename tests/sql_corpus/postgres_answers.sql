@@ -1849,9 +1849,50 @@ select count(*) from (select n, floor(avg(1700000000123457)) a from generate_ser
 select avg(nullif(floor(random()*2)::int,0)) from generate_series(1,10000)
 select nullif(1 / 4.0, '0.25'), nullif(1 / 4.0 * 2, 0.5::float8), nullif(n / 2, null) from t order by id
 select case when n/7*100 > i/3.0 then 'a' else 'b' end g, count(*) from t group by case when n/7*100 > i/3.0 then 'a' else 'b' end order by 1
-select count(*) from generate_series(1, 300) g where g / (g * 12345678901234567::numeric) <> 1 / 12345678901234567::numeric -- refused
+select count(*) from generate_series(1, 300) g where g / (g * 12345678901234567::numeric) <> 1 / 12345678901234567::numeric
 select count(*) from generate_series(1, 300) g where (g * 1234567891.0) / (g * 1234567891000000000::numeric) <> 0.000000001
 select count(*) from generate_series(1, 300) g where (g * 12345678912345678912345678::numeric * 7) / (g * 12345678912345678912345678::numeric) <> 7
 select count(*) from generate_series(1, 300) g where floor((g * 12345678912345678912345678::numeric * 7) / (g * 12345678912345678912345678::numeric)) <> 7
 select count(*) from generate_series(1, 300) g where (g * 1234567891.0) / (g * 1234567891000000000::numeric(28, 0)) <> 0.000000001
 select count(*) from generate_series(1, 300) g where (g * 12345678912345678912345678::numeric(30, 0) * 7) / (g * 12345678912345678912345678::numeric(30, 0)) <> 7
+-- Numbers with 13 digits or more
+select a/3.0*3 = a from (values (10000000000001::bigint),(10000000000003),(10000000000000)) x(a) -- refused
+select floor(a/3.0*3) from (values (10000000000001::bigint),(10000000000003),(10000000000000)) x(a) -- refused
+select a/1000.0*1000 = a, floor(a/1000.0*1000) from (select 1700000000000 + 7919*g a from generate_series(1,500) g) x order by a
+select 1/3.0 = 0.3333333333333333, 1/3.0 > 0.3333333333333333 -- refused
+select a/1e9 > 1700000000.123456788 from (values (1700000000123456789::bigint)) x(a) -- refused
+select a > (select avg(b) from (values (1700000000123456789::bigint),(1700000000123456781)) y(b)) from (values (1700000000123456789::bigint)) x(a) -- refused
+select count(distinct a/1e9) from (values (1700000000123456789::bigint),(1700000000123456781)) x(a) -- refused
+select floor(extract(epoch from timestamp '2024-01-01 00:00:01.123')*1000), extract(epoch from timestamp '2024-01-01 00:00:01.123456')*1000000 = 1704067201123456
+select a - avg(a) over () from (values (1700000000123::bigint)) x(a)
+select a - avg(a) over () from (values (1700000000123456789::bigint),(1700000000123456781)) x(a) -- refused
+select a/1.0 in (1700000000123456781, 5), a/1.0 between 1 and 1700000000123456781 from (values (1700000000123456789::bigint)) x(a) -- refused
+select round(20062539.00/1.083457,2)::text, round(200005395.00/1.0837,2)::text, round(100000000025559/1048576.0,2)::text, round(9000115.00/1.19,6)::text, (9000115.00/1.19)::numeric(20,6)::text, trunc(200019574.00/1.083457,2)::text
+select round(20062539.00/1.0/1.083457,2)::text -- refused
+select (1700000000123456380/1e3)::bigint -- refused
+select trunc(1700000000123456789/1e9,6)::text -- refused
+select round(1700000000999999500/1e9,6)::text -- refused
+select round(9000000000003.00/1.19,2)::text -- refused
+select 1700000000123453/1e6 = 1700000000.123453 -- refused
+select (1700000000123456789 - floor(1700000000123456789/1e9)*1e9)::text, floor(1700000000123456789/1e9)*1e9 <= 1699999999999999999, (floor(1700000000123456789/1e9)*1e9)::bigint
+select sum(floor((1700000000000000000+g*7919000)/1e6))::text from generate_series(1::bigint,20000) g
+select floor(3000000000000000/2.0)::text, floor(1700000000123456999/1e3)::text
+select 5000000000000000001/5e18 > 1
+select floor(4999999999999999999/5e18)
+select floor(s::numeric/1000000000) from (values ('1700000000999999900')) x(s) -- refused
+select floor(2.999999999999999999::numeric(38,18)/1.5::numeric(38,18)) -- refused
+select floor(1700000000999999900/power(10.0,9)) -- refused
+select variance(n) from (values (1700000000000000001),(1700000000000000002),(1700000000000000006)) x(n) -- refused
+select stddev(n) from (values (1700000000000000001),(1700000000000000002),(1700000000000000006)) x(n) -- refused
+select count(distinct n * (1/1000.0)) from (values (1700000000123456001),(1700000000123456002)) x(n) -- refused
+select count(distinct n + 1/3.0) from (values (1700000000123456001),(1700000000123456002)) x(n) -- refused
+select a/3.0*2 - 2*a/3.0 = 0 from (values (1),(2),(4),(5),(7)) x(a) -- refused
+select a/3.0*2 - 2*a/3.0 < 0 from (values (1)) x(a) -- refused
+select avg(e) - avg(s), round(avg(e) - avg(s)), round((avg(e)-avg(s))/86400000,1) from (select 1700000000000+g*7919 s, 1703000000000+g*g*7919 e from generate_series(1,7) g) x
+select round(avg(e)), avg(e)::bigint, floor(avg(e)/1000), max(e)-avg(e) from (select 1703000000000+g*g*7919 e from generate_series(1,8) g) x
+select round(sum(e/100.0),2), round(sum(e/100.0)*1.19,2) from (select 17030000000+g*g*7919 e from generate_series(1,80) g) x
+select floor(e/1000.0/60)*60, round(e/1000.0,1), e/1000.0 - floor(e/1000.0) from (select 1703000000000+g*g*7000 e from generate_series(1,300) g) x order by e
+select round(6632090681295460/1.0/89 - 74517872823544, 2) -- refused
+select round(48450369905.96*(1/0.000007) - 6921481415138322.73, 2) -- refused
+select count(*) from t a join t b on a.i / 1.0 = b.i::bigint
+select floor(n / 7)::text, floor(n / 7) * 0.5, ceil(n / 7) % 3, sum(round(n / 7)) over () from t order by id

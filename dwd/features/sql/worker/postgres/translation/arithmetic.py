@@ -6,10 +6,10 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.casts import significant
+from dwd.features.sql.worker.postgres.translation.casts import significant, whole
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, is_whole, signed
+from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, signed
 from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
@@ -39,17 +39,14 @@ def _widened(context: Context, given: list[Node]) -> list[Node]:
 def _operator(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     left, right = _widened(context, [_beside(context, left, right), _beside(context, right, left)])
-    if name != "/":
-        left, right = _exact_beside(context, left, right), _exact_beside(context, right, left)
     kinds = {context.kind(left), context.kind(right)}
     widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
     if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and max(scales) > SCALE_MAX)):
-        if name == "/" or not all(is_whole(context, one) for one in (left, right)):
-            return _of_numerics(context, left, right)
-    elif name == "/" and kinds <= {"int", ""}:
+        return _of_numerics(context, left, right)
+    if name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "/" and kinds <= {"int", "decimal"}:
         return quotient(context, left, right)
@@ -63,16 +60,10 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
     return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
 
 
-def _exact_beside(context: Context, node: Node, other: Node) -> Node:
-    """A rounded quotient becomes a decimal beside a decimal fraction, so that the result has PostgreSQL's scale."""
-    is_rounded = context.kind(node) == "numeric" and is_whole(context, node)
-    return cast(node, "DECIMAL(19,0)") if is_rounded and digits_of(context.type_of(other))[1] else node
-
-
 def _of_numerics(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     if name in {"%", "mod"}:
-        if not is_whole(context, right):
+        if context.kind(right) == "numeric" or digits_of(context.type_of(right))[1]:
             raise unsupported("a remainder of a numeric quotient by a fraction", "round both, as in round(x, 6)")
         name, left = "%", decided(context, left, 0, to_nearest=False)
     return computed(context, name, left, right)
@@ -92,13 +83,7 @@ def _beside(context: Context, node: Node, other: Node) -> Node:
 
 
 def _to_whole(context: Context, value: Node) -> Node:
-    to_nearest = function_name(context.node) == "round"
-    value = decided(context, value, 0, to_nearest=to_nearest)
-    if function_name(value) == "/":  # its last digits are right, unless it is too large
-        sql: LiteralString = "CASE WHEN abs($1) >= 9e15 THEN $2::DOUBLE ELSE $1 END"
-        whole = call(function_name(context.node), fill(sql, value, significant(context, value)))
-        return as_kind("numeric", whole)
-    return as_kind("numeric", call(function_name(context.node), cast(significant(context, value), "DOUBLE")))
+    return as_kind("decimal", cast(whole(context, function_name(context.node), value), "DECIMAL(19,0)"))
 
 
 def _to_digits(context: Context, value: Node, digits: Node) -> Node:
@@ -111,7 +96,8 @@ def _to_digits(context: Context, value: Node, digits: Node) -> Node:
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
         known = max(-FREE_SCALE, min(known, FREE_SCALE))
         value = decided(context, value, known, to_nearest=name == "round")
-        value = cast(significant(context, value, max(known, 0)), "DECIMAL(38,18)")
+        places = max(known, 0)  # they leave 16 digits before the point at most, and room for 17 of a small value
+        value = cast(significant(context, value, places), f"DECIMAL(38,{min(22 + places, 37)})")
     if not 0 <= scale < FREE_SCALE:
         return as_kind("decimal", call(name, value, digits))
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")

@@ -10,7 +10,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, decided
+from dwd.features.sql.worker.postgres.translation.numerics import TOO_MANY_DIGITS, as_float, decided
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
 
@@ -29,10 +29,7 @@ _BYTES: LiteralString = r"""CASE WHEN regexp_full_match($1, '\\x([[:xdigit:]]{2}
     WHEN contains($1, '\') THEN error('a computed bytea needs the hex format') ELSE encode($1) END"""
 _FITS: LiteralString = """CASE WHEN abs($1::DECIMAL(38, 19)::DOUBLE - $1::DOUBLE) > abs($1::DOUBLE) * 1e-14
     THEN error('a numeric has more than 19 decimals; cast to numeric(38, n) or float8') ELSE $1 END"""
-_SIGNIFICANT: LiteralString = """CASE
-    WHEN abs($1) >= $2::DOUBLE
-        THEN '#range: a numeric quotient, average or power has only 15 digits; round to fewer, or cast it to float8'
-    WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END"""
+_SIGNIFICANT: LiteralString = f"CASE WHEN abs($1) >= $2::DOUBLE THEN {TOO_MANY_DIGITS}::DOUBLE ELSE $1 END"
 _IN_RANGE: LiteralString = """CASE WHEN abs($2) IN (0, 'inf'::FLOAT) AND regexp_matches($1::VARCHAR, '^[^eE]*[1-9]')
     THEN '#range: a float is out of range'::FLOAT ELSE $3 END"""
 _JSON_NUMBER: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^-\d].*',
@@ -88,11 +85,16 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
 def significant(context: Context, node: Node, scale: int = 0) -> Node:
     """Returns the digits of a floating-point number as text, without the last ones, which are rounding errors.
 
-    For a `numeric` whose digits do not reach `scale` decimals, it returns a text that fails the following cast.
+    A `numeric` keeps all digits, because the last ones decide how it is rounded. It fails if they do not reach `scale`.
     """
     if context.kind(node) == "numeric":
-        return fill(_SIGNIFICANT, node, constant(f"{2**53 if scale <= 6 else 10**15}e-{scale}"))
+        return cast(fill(_SIGNIFICANT, node, constant(f"{2**53 if scale <= 6 else 10**15}e-{scale}")), "VARCHAR")
     return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
+
+
+def whole(context: Context, name: str, node: Node) -> Node:
+    """Returns a `numeric` after round, trunc, floor or ceil."""
+    return call(name, fill(_SIGNIFICANT, decided(context, node, 0, to_nearest=name == "round"), constant(2**53)))
 
 
 def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
@@ -105,9 +107,8 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
         return fill(_BYTES, child)
     if name in _INTEGERS | _MOMENTS and context.kind(child) == "text":
         return node | {"child": fill(_WHOLE if name in _INTEGERS else _ISO, child)}
-    if name in _INTEGERS and context.kind(child) == "numeric" and function_name(child) != "trunc":
-        digits = significant(context, decided(context, child, 0, to_nearest=True))
-        return node | {"child": call("round", cast(digits, "DOUBLE"))}
+    if name in _INTEGERS and context.kind(child) == "numeric":
+        return node | {"child": whole(context, "round", child)}
     return None
 
 

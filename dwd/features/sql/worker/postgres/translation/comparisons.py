@@ -8,6 +8,7 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.digits import HAS_MANY_DIGITS, may_have_many_digits
 from dwd.features.sql.worker.postgres.translation.fingerprints import fingerprint, is_false_tie
 from dwd.features.sql.worker.postgres.translation.keys import joined_rows
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
@@ -36,6 +37,9 @@ from dwd.features.sql.worker.syntax.expressions import (
 
 _Failing = Callable[[Node, Node], Node]
 _EQUAL = "COMPARE_EQUAL"
+_TIES_WITH_MANY_DIGITS: LiteralString = (
+    f"CASE WHEN abs($1::DOUBLE - $2) < abs($2) * 4e-16::DOUBLE THEN {HAS_MANY_DIGITS} END"
+)
 _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""
 
 
@@ -51,7 +55,11 @@ def comparison(context: Context, node: Node) -> Node | None:
         if is_exact and context.is_filter() and context.place.clause != "having" and joined_rows(context, node):
             return node | {"is_join": True}  # it stays a hash join, and its query gets a check
         return _compared(context, node, given)
-    if any(map(context.is_jsonb, given)):
+    if _has_many_digits(context, given):
+        if node["type"] != _EQUAL or not context.is_filter() or any(one["class"] == "CONSTANT" for one in given):
+            return _compared(context, node, given)
+        changed = {id(one): _with_few_digits(context, one) for one in given}  # it stays a hash join
+    elif any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
         changed = {id(one): fill(_COMPARABLE, one) for one in given}
     elif any("padded_to" in one for one in origins):
@@ -73,6 +81,18 @@ def _needs_check(context: Context, given: Sequence[Node]) -> bool:
     return any(may_be_inexact(context, one) for one in given)
 
 
+def _has_many_digits(context: Context, given: Sequence[Node]) -> bool:
+    """Returns whether a computed `numeric` is compared with an exact number that a DOUBLE may not hold."""
+    kinds = map(context.kind, given) if context.may_have_numerics else ()
+    return "numeric" in kinds and any(may_have_many_digits(context, one) for one in given)
+
+
+def _with_few_digits(context: Context, node: Node) -> Node:
+    if not may_have_many_digits(context, node):
+        return node
+    return let(lambda one: number_failing_if(fill(HAS_MANY_DIGITS, one), one), node)
+
+
 def _has_float(context: Context, given: Sequence[Node]) -> bool:
     return any(context.kind(one) in {"float", "real"} for one in given)
 
@@ -84,12 +104,17 @@ def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Fai
         return mapped(node, lambda one: changed.get(id(one)))
     (first, *others), tests, fingerprints = given, [], list[Node]()
     for other in others:
+        if _has_many_digits(context, (first, other)):
+            pair = (first, other) if context.kind(other) == "numeric" else (other, first)
+            tests.append(let(lambda *both: fill(_TIES_WITH_MANY_DIGITS, *both), *pair))
         if may_be_inexact(context, first) or may_be_inexact(context, other):
             tests.append(is_tie(context, first, other))
             if context.kind(first) == context.kind(other):
                 fingerprints += (fingerprint(context, one, ungrouped=context.is_ungrouped()) for one in (first, other))
                 is_false = is_false_tie((first, other), (fingerprints[-2], fingerprints[-1]))
                 tests.append(fill("CASE WHEN $1 = $2 THEN $3 END", first, other, is_false))
+    if not tests:
+        return node
     if context.place.clause in {"where_clause", "condition"}:  # in the lambda, only ties compute them
         fingerprints = [one for one in fingerprints if any("subquery" in part for part in nodes(one))]
     return evaluating_once(failing(connected("OR", *tests), node), [*given, *fingerprints])
@@ -133,7 +158,8 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
         one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
         node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
         coerce_operands(context, node)
-        return _compared(context, node, [one, other]) if _needs_check(context, [one, other]) else node
+        is_checked = _needs_check(context, [one, other]) or _has_many_digits(context, [one, other])
+        return _compared(context, node, [one, other]) if is_checked else node
 
     if "THAN" not in how:
         each = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]

@@ -3,7 +3,7 @@
 PostgreSQL rounds each quotient, so 1 / 3.0 * 2 differs from 2 / 3.0 * 1 there, in a digit that a DOUBLE lacks. The
 *fingerprint* of a value is a hash of the rounded steps that led to it. Equal values with equal fingerprints have the
 same digits in PostgreSQL. Its sums are exact, so the fingerprint of a sum is the sum of those of its terms, and that of
-an exact number is zero.
+an exact number is zero, unless a DOUBLE cannot hold its digits.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, nodes
 from dwd.features.sql.worker.postgres.translation import hidden_columns
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
-from dwd.features.sql.worker.postgres.translation.numerics import is_whole
+from dwd.features.sql.worker.postgres.translation.digits import HAS_MANY_DIGITS, may_have_many_digits
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let, values_of_let
 from dwd.features.sql.worker.postgres.translation.quotients import has_more_decimals, operands_of
 from dwd.features.sql.worker.syntax.expressions import (
@@ -83,7 +83,7 @@ class _Tracer:
 
     def of(self, node: Node) -> Node:
         if not _is_rounded(self.context, node):
-            return fill("0::HUGEINT")
+            return self._of_exact(node)
         if self._is_group_key(node):  # keys.py fails the query if the rows of a group have different fingerprints
             return call("any_value", replace(self, ungrouped=True, is_in_key=True).of(node))
         if node["class"] in {"COLUMN_REF", "SUBQUERY"}:
@@ -93,13 +93,20 @@ class _Tracer:
         is_of_rows = _STATISTIC.fullmatch(name := _operation(node)) or name in {"min", "max", *_FROM_ANOTHER_ROW}
         return self._of_rows(node) if is_of_rows else self._of_call(node)
 
+    def _of_exact(self, node: Node) -> Node:
+        if not may_have_many_digits(self.context, node):
+            return fill("0::HUGEINT")
+        return let(
+            lambda one: fill(f"CASE WHEN {HAS_MANY_DIGITS} THEN hash($1) ELSE 0 END::HUGEINT", one), copied(node)
+        )
+
     def _of_call(self, node: Node) -> Node:
         name, terms = _operation(node), _terms(node)
         if name in {"+", "-"}:
             return call(name, *map(self.of, terms)) | {"is_operator": True}
         values = operands_of(node) if "scale" in node else [cast(copied(one), "DOUBLE") for one in terms]
         if "scale" in node or (name == "/" and not any(_is_rounded(self.context, one) for one in terms)):
-            return let(_of_quotient, copied(node), *values)
+            return let(_of_quotient, copied(node), *values, *map(self.of, terms[:1]))
         if name == "abs":
             return fill("sign($1) * $2", *values, self.of(*terms))
         parts = *values, *map(self.of, terms)
@@ -148,8 +155,9 @@ def _of_extreme(result: Node, *parts: Node) -> Node:
     return _if_equal(call("least", *taken), call("greatest", *taken))
 
 
-def _of_quotient(value: Node, dividend: Node, divisor: Node) -> Node:
-    return fill("sign($1) * $2", value, _hash("/", call("abs", value), has_more_decimals(dividend, divisor)))
+def _of_quotient(value: Node, dividend: Node, divisor: Node, of_dividend: Node) -> Node:
+    parts = call("abs", value), has_more_decimals(dividend, divisor), of_dividend
+    return fill("sign($1) * $2", value, _hash("/", *parts))
 
 
 def _of_product(name: str, left: Node, right: Node, *fingerprints: Node) -> Node:
@@ -179,13 +187,9 @@ def _is_rounded(context: Context, node: Node) -> bool:
     """Returns whether PostgreSQL rounds a step on the way to this value."""
     if "is_rounded" not in node:
         origins = (context.scopes.definition(one) for one in (node, *context.scopes.united(node)))
-        node["is_rounded"] = (
-            context.kind(node) == "numeric"
-            and not is_whole(context, node)
-            and any(
-                _ROUNDS.fullmatch(_operation(one)) or any(_is_rounded(context, term) for term in _terms(one))
-                for one in origins
-            )
+        node["is_rounded"] = context.kind(node) == "numeric" and any(
+            _ROUNDS.fullmatch(_operation(one)) or any(_is_rounded(context, term) for term in _terms(one))
+            for one in origins
         )
     return bool(node["is_rounded"])
 
@@ -202,4 +206,11 @@ def _operation(node: Node) -> str:
 def _terms(node: Node) -> list[Node]:
     node = _call_in(node)
     given = branches(node) or values_of_let(node) or arguments(node) or list(operands(node))
-    return [one["child"] if one["class"] == "CAST" and "query_location" not in one else one for one in given]
+    return list(map(_unconverted, given))
+
+
+def _unconverted(node: Node) -> Node:
+    if "is_as_double" in node:
+        return values_of_let(node)[0]
+    result: Node = node["child"] if node["class"] == "CAST" and "query_location" not in node else node
+    return result

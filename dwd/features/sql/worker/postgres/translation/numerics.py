@@ -11,8 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, branches
+from dwd.features.sql.guard.tree import function_name
+from dwd.features.sql.worker.postgres.translation.context import Context
+from dwd.features.sql.worker.postgres.translation.digits import IS_NEARLY_SHORT, PLACES, as_double, is_product_short
 from dwd.features.sql.worker.postgres.translation.precision import (
     IS_SHORT,
     choices,
@@ -21,23 +22,36 @@ from dwd.features.sql.worker.postgres.translation.precision import (
     may_be_marked,
     size_of,
 )
-from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, digits_of, fill
+from dwd.features.sql.worker.syntax.expressions import call, cast, connected, constant, fill
 
 _UNDECIDED: LiteralString = (
     "'#range: the result depends on digits of a numeric quotient, average or power beyond the 15th; "
     "divide last, or first round to more decimals, as in round(round(x, 9), 2)'"
 )
+TOO_MANY_DIGITS: LiteralString = (
+    "'#range: a numeric quotient, average or power has only 15 digits; round to fewer, or cast it to float8'"
+)
 _NEAREST: LiteralString = "round($1, 13 - floor(log10($2))::INT)"
-_IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e12::DOUBLE THEN $1
+_IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e36::DOUBLE THEN $1
     WHEN abs($1 - {_NEAREST}) > $2 * 1e-15::DOUBLE THEN $1"""
-_CORRECTED: LiteralString = f"""{_IS_FAR} WHEN $3 OR $1 = 0 THEN {_NEAREST} + 0
+_CORRECTED: LiteralString = f"""{_IS_FAR} WHEN $3 THEN {_NEAREST} + 0
     ELSE {_NEAREST} * (1 + 1 / 4503599627370496) + 1e-200::DOUBLE END"""
 """Takes a result, its size, and whether all terms were exact. 1e-200 is the step away from zero."""
 _KNOWN_DIGITS: LiteralString = f"""CASE WHEN $2 <= abs($1) * 100 THEN $1
     WHEN $2 > 1e12::DOUBLE AND $2 > abs($1) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE
     WHEN abs($1) < $2 * 4e-15::DOUBLE THEN 0 ELSE round($1, 14 - floor(log10($2))::INT) END"""
-_FITS: LiteralString = "$1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT)"
+_FITS: LiteralString = f"{IS_SHORT} AND $1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT)"
 """Takes a term of a sum and the size of the sum."""
+_UNITS: LiteralString = "($1 * $2::DOUBLE + $3::DOUBLE)"
+_DECIDED: LiteralString = f"""CASE WHEN abs({_UNITS} - round({_UNITS}))
+    >= greatest(abs({_UNITS}) * 2e-15::DOUBLE, least(abs({_UNITS}), 1) * 1e-10::DOUBLE, $5 * $2::DOUBLE) THEN $1
+    WHEN $1 <> round($1, least($4, 13 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)) THEN {_UNDECIDED}::DOUBLE
+    ELSE $1 END"""
+"""Takes a value, the units of rounding in 1, the fraction at which it changes, its decimals, and the value's error."""
+_DECIDED_QUOTIENT: LiteralString = f"""CASE WHEN abs({_UNITS}) < $4::DOUBLE
+    OR abs({_UNITS} - round({_UNITS})) > abs({_UNITS}) * 5e-16::DOUBLE THEN $1
+    WHEN $1 <> round($1, {PLACES}) THEN {TOO_MANY_DIGITS}::DOUBLE ELSE $1 END"""
+"""Its fourth value is the number of units from which a point of change has over 15 digits."""
 _OF_DIVISOR: LiteralString = f"CASE WHEN $5 > abs($4) * 1e13::DOUBLE THEN {_UNDECIDED}::DOUBLE ELSE $5 END"
 _SIZES: Mapping[str, LiteralString] = {
     "+": "greatest($3, $5)",
@@ -60,23 +74,13 @@ _QUICK_SUM: LiteralString = f"{_IN_MILLIONTHS} THEN round($3 * 1000000) / 100000
 _QUICK: Mapping[str, LiteralString] = {
     "+": _QUICK_SUM,
     "-": _QUICK_SUM,
-    "*": f"""{_IN_MILLIONTHS} AND abs($3 - round($3 * 1000000) / 1000000) <= abs($3) * 1e-15::DOUBLE
+    "*": f"""{_IN_MILLIONTHS}
+        AND (round($1 * 1000000) % 1000000) * (round($2 * 1000000) % 1000000) % 1000000 = 0
         THEN round($3 * 1000000) / 1000000 + 0 ELSE $4 END""",
 }
 """Amounts of money need no logarithm. Each takes two operands, their result, and what to do with other numbers."""
 _IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4 AND $1 <> $2"
 """Takes two values, and the errors that cancellation has left in them."""
-
-
-def is_whole(context: Context, node: Node) -> bool:
-    """Returns whether the value is an integer by its type or by rounding, so that a DOUBLE holds all of its digits."""
-    if context.kind(node) != "numeric":
-        return context.is_null(node) or not digits_of(context.type_of(node))[1]
-    origin = context.scopes.definition(node)
-    name = function_name(origin)
-    if given := arguments(origin) if name in {"+", "-", "*", "%", "abs", "min", "max", "sum"} else branches(origin):
-        return all(is_whole(context, one) for one in given)
-    return name in {"round", "trunc", "floor", "ceil", "ceiling"}
 
 
 def may_be_inexact(context: Context, node: Node) -> bool:
@@ -87,7 +91,7 @@ def may_be_inexact(context: Context, node: Node) -> bool:
     return any(
         any(may_be_inexact(context, each) for each in choices(one))
         if choices(one)
-        else (context.checks_quotients or function_name(one) not in {"/", "avg"}) and not is_whole(context, one)
+        else context.kind(one) == "numeric" and (context.checks_quotients or function_name(one) not in {"/", "avg"})
         for one in origins
     )
 
@@ -104,21 +108,30 @@ def computed(context: Context, name: str, *given: Node) -> Node:
 
     def result(*terms: Node) -> Node:
         value = call(name, *terms) | {"is_operator": not name.isalpha()}
-        pairs = list(zip(given, terms, strict=True))
-        tests = [fill(IS_SHORT, term) for origin, term in pairs if context.kind(origin) == "numeric"]
-        if name in {"+", "-"}:
-            tests += (fill(_FITS, one, fill("greatest(abs($1), abs($2))", *terms)) for one in terms)
-        is_exact = connected("AND", *tests or [fill("true")])
-        if name == "/":
-            is_exact = fill("$1 = $2 OR $3", *terms, is_exact)
+        is_exact = _is_exact(name, value, terms)
+        if may_cancel and not any(may_be_inexact(context, one) for one in given):  # a quotient minus an equal one
+            is_exact = fill("$1 = 0 AND abs($2) < 1e13::DOUBLE OR $3", value, terms[0], is_exact)
         if not may_cancel:
             return fill(_CORRECTED, value, call("abs", value), is_exact)
-        sizes = [size_from(context, *pair) for pair in pairs]
+        sizes = [size_from(context, *pair) for pair in zip(given, terms, strict=True)]
         slow = let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
         return fill(_QUICK[name], *terms, value, slow) if name in _QUICK else slow
 
-    formula = as_numeric(let(result, *(cast(one, "DOUBLE") for one in given))) | {"formula": name}
+    formula = as_numeric(let(result, *(as_double(context, one) for one in given))) | {"formula": name}
     return formula | {"is_marked": True} if may_cancel else formula
+
+
+def _is_exact(name: str, value: Node, terms: Sequence[Node]) -> Node:
+    """Returns whether a result that is near a decimal of 14 digits is that decimal."""
+    if name in {"+", "-", "%"}:
+        size = fill("greatest(abs($1), abs($2))", *terms)
+        return connected("AND", *(fill(_FITS, one, size) for one in terms))
+    tests = [fill(IS_SHORT, one) for one in terms]
+    if name == "*":
+        return connected("AND", *tests, is_product_short(*terms))
+    if name == "/":
+        return fill("$1 = $2 OR $3", *terms, connected("AND", *tests, is_product_short(value, terms[1])))
+    return connected("AND", *tests, fill(IS_NEARLY_SHORT, value))
 
 
 def corrected(value: Node, size: Node, is_exact: Node) -> Node:
@@ -230,11 +243,11 @@ def signed(context: Context, value: Node) -> Node:
 
 def decided(context: Context, value: Node, scale: int, *, to_nearest: bool) -> Node:
     """Returns the value. It fails where that is too close to a point at which its rounding to `scale` changes."""
-    if not may_be_inexact(context, value):
+    if context.kind(value) != "numeric":
         return value
-    units: LiteralString = "($1 * $2::DOUBLE + $3::DOUBLE)"
-    sql: LiteralString = f"""CASE WHEN abs({units} - round({units}))
-        < greatest(abs({units}) * 2e-15::DOUBLE, least(abs({units}), 1) * 1e-10::DOUBLE, $5 * $2::DOUBLE)
-        AND $1 <> round($1, $4) THEN {_UNDECIDED}::DOUBLE ELSE $1 END"""
-    given = constant(f"1e{scale}"), constant("0.5" if to_nearest else "0"), constant(scale + 1)
-    return as_numeric(let(lambda one: fill(sql, one, *given, _error(context, value, one)), value))
+    given = constant(f"1e{scale}"), constant("0.5" if to_nearest else "0")
+    if not may_be_inexact(context, value):
+        least = constant("1e14" if to_nearest else "1e15" if scale else "4e15")
+        return as_numeric(let(lambda one: fill(_DECIDED_QUOTIENT, one, *given, least), value))
+    decimals = constant(scale + 1)
+    return as_numeric(let(lambda one: fill(_DECIDED, one, *given, decimals, _error(context, value, one)), value))

@@ -2,8 +2,8 @@
 
 The *size* of a value is that of the largest term it was computed from; its error is about 1e-16 times its size. A
 result that has lost digits is *marked*: its lost bits become a zero followed by ones. These tell the size, also
-after the value has passed through subqueries, CASE or min(). Short decimals are exact and stay unmarked, as do values
-from 1e9 on, whose cents do not fit into a short decimal.
+after the value has passed through subqueries, CASE or min(). *Short* decimals are exact and stay unmarked. They have
+up to 12 digits, and from 1e9 on up to 14, which leaves room for cents.
 
 Source: significance arithmetic (Metropolis and Ashenhurst, 1958).
 Hazard: a plain quotient in the same column looks marked once in 4,096 times, and then shows fewer digits. Zeros would
@@ -20,7 +20,9 @@ from dwd.features.sql.guard.tree import arguments
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill
 
-IS_SHORT: LiteralString = "$1 = round($1, 11 - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
+IS_SHORT: LiteralString = (
+    "$1 = round($1, 11 + 2 * (abs($1) >= 1e9::DOUBLE)::INT - floor(log10(abs($1) + 1e-11::DOUBLE))::INT)"
+)
 _MARK: LiteralString = "4096"
 """The least loss that a mark can tell. With fewer bits, many values would end in a mark by chance."""
 _MAY_END_IN_MARK: LiteralString = """(($1 * 4097 - ($1 * 4097 - $1) - $1) / ($1 + 1e-300::DOUBLE)
@@ -47,9 +49,8 @@ def values_of_let(node: Node) -> list[Node]:
 def marked(value: Node, size: Node) -> Node:
     """Takes two variables. A value that has lost under six bits stays as it is, unless it happens to end in a mark."""
     sql: LiteralString = f"""CASE WHEN $2 <= 64 * abs($1) AND NOT {_MAY_END_IN_MARK} THEN $1
-        WHEN $1 IS NULL OR $1 = 0 OR NOT abs($1) < 1e9::DOUBLE THEN $1
-        WHEN {IS_SHORT} AND $2 < 9e15::DOUBLE
-        AND $1 = round($1, greatest(14 - floor(log10($2 + 1e-11::DOUBLE))::INT, 0)) THEN $1
+        WHEN $1 IS NULL OR $1 = 0 OR NOT abs($1) < 1e36::DOUBLE THEN $1
+        WHEN {IS_SHORT} AND $1 = round($1, 13 - floor(log10($2 + 1e-11::DOUBLE))::INT) THEN $1
         WHEN $2 > 64 * abs($1) THEN $3 WHEN $4 >= {_MARK} THEN nextafter($1, 0::DOUBLE) ELSE $1 END"""
     error = fill(f"sign($1) * pow(2::DOUBLE, floor(log2(greatest({_MARK} * abs($1), $2))) - 52)", value, size)
     return fill(sql, value, size, let(_with_mark, value, error), _loss(value))
@@ -65,7 +66,7 @@ def _with_mark(value: Node, error: Node) -> Node:
 def size_of(value: Node) -> Node:
     """Takes a variable, whose value may be marked."""
     loss = let(lambda one: fill(f"CASE WHEN $1 >= {_MARK} THEN $1 ELSE 1 END", one), _loss(value))
-    sql: LiteralString = f"""abs($1) * CASE WHEN NOT ({_MAY_END_IN_MARK} AND abs($1) < 1e9::DOUBLE) THEN 1
+    sql: LiteralString = f"""abs($1) * CASE WHEN NOT ({_MAY_END_IN_MARK} AND abs($1) < 1e36::DOUBLE) THEN 1
         WHEN {IS_SHORT} THEN 1 ELSE $2 END"""
     return fill(sql, value, loss)
 

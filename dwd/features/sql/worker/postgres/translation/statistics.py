@@ -8,7 +8,8 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
-from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, computed, corrected, is_whole, size_from
+from dwd.features.sql.worker.postgres.translation.digits import IS_NEARLY_SHORT, as_double
+from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, computed, corrected, size_from
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let
 from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
 from dwd.features.sql.worker.syntax.expressions import (
@@ -32,11 +33,11 @@ _VARIANCE: LiteralString = """CASE WHEN $1 > $4
 
 
 def _sum(context: Context, value: Node) -> Node | None:
-    if not _may_be_wrapped(context, value) or is_whole(context, value):
+    if not _may_be_wrapped(context, value):
         return None
     name = context.node["function_name"].lower()
     total = call(f"f{name}", cast(value, "DOUBLE"), like=context.node)
-    return _marked(let(corrected, total, *_size_and_exactness(context, name, value)))
+    return _marked(let(_corrected, total, *_size_and_exactness(context, name, value)))
 
 
 def _average(context: Context, value: Node) -> Node | None:
@@ -58,12 +59,12 @@ def _spread(context: Context, value: Node) -> Node | None:
     is_variance = name.startswith("var")
 
     def result(spread: Node, largest: Node, is_exact: Node, *sums: Node) -> Node:
-        size = fill("$1 * sqrt($2)", largest, spread) if is_variance else largest
+        size = fill("$1 * greatest(sqrt($2), $1 * 1e-16::DOUBLE)", largest, spread) if is_variance else largest
         if not sums:
-            return corrected(spread, size, is_exact)
+            return _corrected(spread, size, is_exact)
         exact = fill(_VARIANCE, *sums, constant(int("pop" not in name)))
         sql: LiteralString = "CASE WHEN $1 < 1e14::DOUBLE THEN $2 ELSE $3 END"
-        return fill(sql, largest, exact if is_variance else call("sqrt", exact), corrected(spread, size, is_exact))
+        return fill(sql, largest, exact if is_variance else call("sqrt", exact), _corrected(spread, size, is_exact))
 
     parts = [call(name, cast(value, "DOUBLE"), like=like), *_size_and_exactness(context, "max", value)]
     if context.kind(value) == "int" and not like.get("distinct"):
@@ -88,7 +89,13 @@ def _may_be_wrapped(context: Context, value: Node) -> bool:
 def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[Node, Node]:
     like = context.node | {"distinct": False}
     size = call(of_sizes, let(lambda one: size_from(context, value, one), _copy(value)), like=like)
-    return size, call("bool_and", let(lambda one: fill(IS_SHORT, one), _copy(value)), like=like)
+    return size, call("bool_and", let(lambda one: fill(IS_SHORT, one), as_double(context, copied(value))), like=like)
+
+
+def _corrected(value: Node, size: Node, are_short: Node) -> Node:
+    """Beyond 1e12, the decimals of short terms can be lost in their sum."""
+    sql: LiteralString = f"$1 = 0 AND $3 < 1e13::DOUBLE OR $2 AND (abs($1) < 1e12::DOUBLE OR {IS_NEARLY_SHORT})"
+    return corrected(value, size, fill(sql, value, are_short, size))
 
 
 def _copy(value: Node) -> Node:

@@ -11,7 +11,6 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import is_whole
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
@@ -53,7 +52,7 @@ def output(context: Context, node: Node) -> Node:
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
         texts = {id(one): output(context, one) for one in branches(node)}
         return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
-    if kind == "numeric" and not is_whole(context, node):
+    if kind == "numeric":
         raise unsupported("the text of a numeric quotient, average or power", "round it first, as in round(x, 2)")
     if is_whole_row(context, node):
         row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}

@@ -74,8 +74,7 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
     context.tree = with_hidden_columns(context)
     context.tree = without_overflow(context.tree)
     guard_subqueries(context)
-    are_ordered = context.compares_quotients and not context.checks_quotients
-    context.tree = with_exact_quotients(context.tree, are_ordered=are_ordered)
+    context.tree = with_exact_quotients(context)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
