@@ -102,14 +102,14 @@ groups:
       command: dwctl upgrade status
       runbook: docs/how-to/upgrades.md#upgrade-a-cluster
   - alert: DescriptorsRunningOut
-    expr: max by (cluster, node) (dwd_process_descriptors_open) / (max by (cluster, node) (dwd_process_descriptors_limit) >= 1) > 0.9
+    expr: max by (cluster, node) (dwd_process_descriptors_open) / (min by (cluster, node) (dwd_process_descriptors_limit) >= 1) > 0.9
     for: 5m
     keep_firing_for: 5m
     labels:
       severity: warning
     annotations:
       summary: Node {{ $labels.node }} is running out of file descriptors
-      description: The daemon is close to its limit of open files and connections. At the limit, the daemon rejects connections and cannot open volumes.
+      description: A process of the node is close to its limit of open files and connections. At the limit, it rejects connections and cannot open volumes.
       command: dwctl doctor
       runbook: docs/how-to/install.md#check-an-installation
   - alert: EventLoopSlow

@@ -90,6 +90,7 @@ def test_process_that_is_killed_in_the_middle_of_writes_loses_nothing(store: Sto
     assert store.processes()[0] not in {0, first[0]}
     assert store.processes()[1:] == first[1:]
     assert store.metric("dwd_devices_processes_replaced_total") == 1
+    assert store.metric("dwd_process_descriptors_open", "device_process=") > 0
     assert store.metric("dwd_devices_transferred_bytes_total", 'operation="write"') > len(keys) * SIZE
     os.kill(first[1], signal.SIGKILL)
     store.check(*keys)

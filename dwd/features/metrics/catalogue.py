@@ -17,7 +17,7 @@ from dwd.runtime.observability.query import NODE, Query, Read
 from dwd.runtime.pinned_package import read_data
 
 PREFIX = "dwd."
-ADDED_LABELS = ("gateway_worker", "overflow")
+ADDED_LABELS = ("gateway_worker", "device_process", "overflow")
 """Series may have these labels without their being declared."""
 
 

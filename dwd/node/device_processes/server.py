@@ -8,7 +8,7 @@ from concurrent.futures import Executor
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
-from dwd.base.ids import BlockId, LayoutEpoch, Stamp
+from dwd.base.ids import BlockId, LayoutEpoch, Stamp, hex_id
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceStats
 from dwd.blocks.devices.fragments import CopyKey
@@ -45,7 +45,12 @@ class DeviceServer:
         host.findings.done(findings := host.findings.first(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
         metrics = self._metrics.take()
-        metrics.gauges[:] = [one for one in metrics.gauges if "device" in one[0].labels]  # the rest describe a daemon
+        own = ("device_process", hex_id(self._id))
+        metrics.gauges[:] = [  # the others describe a daemon
+            (gauge, readings if "device" in gauge.labels else [(value, (*key, own)) for value, key in readings])
+            for gauge, readings in metrics.gauges
+            if "device" in gauge.labels or gauge.name.startswith("dwd.process.descriptors.")
+        ]
         return Report(
             status=self._status(),
             metrics=metrics,

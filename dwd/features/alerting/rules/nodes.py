@@ -5,7 +5,7 @@ from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Thresh
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, STARTS, flag, gain, level
-from dwd.runtime.observability.query import NODE, Query, Read
+from dwd.runtime.observability.query import NODE, Combine, Query, Read
 
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
 _IN_SERVICE = Threshold(flag("dwd.cluster.member.maintenance", MEMBER, of_leader=True), Is.BELOW, 1)
@@ -190,7 +190,7 @@ RULES = (
         name="DescriptorsRunningOut",
         condition=Ratio(
             part=level("dwd.process.descriptors.open", NODE),
-            whole=level("dwd.process.descriptors.limit", NODE),
+            whole=level("dwd.process.descriptors.limit", NODE, combine=Combine.MIN),
             comparison=Is.ABOVE,
             bound=0.9,
             says="{value} of the file descriptor limit is in use",
@@ -199,8 +199,8 @@ RULES = (
         for_seconds=5 * MINUTE,
         clear_seconds=5 * MINUTE,
         summary="Node {node} is running out of file descriptors",
-        meaning="The daemon is close to its limit of open files and connections.",
-        impact="At the limit, the daemon rejects connections and cannot open volumes.",
+        meaning="A process of the node is close to its limit of open files and connections.",
+        impact="At the limit, it rejects connections and cannot open volumes.",
         diagnosis="Compare the limit with what the node's settings require.",
         command="dwctl doctor",
         mitigation="Raise `LimitNOFILE` in the systemd unit, and restart the node.",
