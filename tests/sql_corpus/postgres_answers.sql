@@ -1896,3 +1896,9 @@ select round(6632090681295460/1.0/89 - 74517872823544, 2) -- refused
 select round(48450369905.96*(1/0.000007) - 6921481415138322.73, 2) -- refused
 select count(*) from t a join t b on a.i / 1.0 = b.i::bigint
 select floor(n / 7)::text, floor(n / 7) * 0.5, ceil(n / 7) % 3, sum(round(n / 7)) over () from t order by id
+select x from (select x, avg(x) over (partition by g) a from (values (1,1709212455678123),(2,1709212455678123),(2,1709212455678124)) v(g,x)) q where x >= a order by x
+select floor(x/1e9), n/3 from (values (1709212455678123457)) v(x), t order by n/3, id
+select g from generate_series(0, ceil(7/2.0)) g
+select a[ceil(i/7.0)], floor(n / 7) / 2 from t order by id
+select x/1e9 k, count(*) from (values (1709212455678123000)) v(x) group by x/1e9 order by 1
+select k from (select coalesce(x/1e9, 0) k from (values (1709212455678123457)) v(x)) y order by k -- refused

@@ -56,3 +56,23 @@ def test_average_equals_its_decimal(sql: Sql) -> None:
     groups = "generate_series(1, 30) a, generate_series(1, 12) b, generate_series(1, b) c group by a, b"
     query = f"select 1 from {groups} having avg(1 + a * 0.1 * (c % 3 = 0)::int) in (1.1, 1.2, 1.3, 1.4, 1.6, 1.7)"
     assert len(ask(sql, query).rows) == 48
+
+
+@pytest.mark.parametrize(
+    ("expression", "text"),
+    [
+        ("round(20062539.00 / 1.083457, 2)", "18517152.96"),
+        ("trunc(200019574.00 / 1.083457, 2)", "184612378.70"),
+        ("(9000115.00 / 1.19)::numeric(20, 6)", "7563121.848739"),
+        ("1700000000123456789 - floor(1700000000123456789 / 1e9) * 1e9", "123456789"),
+        ("floor(4999999999999999999 / 5e18)", "0"),
+    ],
+)
+def test_quotient_is_rounded_only_once(sql: Sql, expression: str, text: str) -> None:
+    assert ask(sql, f"select ({expression})::text").rows == [[text]]
+
+
+@pytest.mark.parametrize("item", ["count(distinct n / 1e9)", "variance(n)", "min(n) < avg(n)", "max(n) - avg(n)"])
+def test_digits_that_a_double_lacks_are_not_ignored(sql: Sql, item: str) -> None:
+    with pytest.raises(DwError, match="digits"):
+        ask(sql, f"select {item} from (values (1700000000000000001), (1700000000000000006)) x(n)")

@@ -83,7 +83,7 @@ def _beside(context: Context, node: Node, other: Node) -> Node:
 
 
 def _to_whole(context: Context, value: Node) -> Node:
-    return as_kind("decimal", cast(whole(context, function_name(context.node), value), "DECIMAL(19,0)"))
+    return as_kind("decimal", cast(whole(context, function_name(context.node), value), "BIGINT"))
 
 
 def _to_digits(context: Context, value: Node, digits: Node) -> Node:

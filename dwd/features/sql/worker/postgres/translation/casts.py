@@ -83,7 +83,7 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
 
 
 def significant(context: Context, node: Node, scale: int = 0) -> Node:
-    """Returns the digits of a floating-point number as text, without the last ones, which are rounding errors.
+    """Returns a floating-point number as text. A float loses its last digits, which are rounding errors.
 
     A `numeric` keeps all digits, because the last ones decide how it is rounded. It fails if they do not reach `scale`.
     """

@@ -37,9 +37,9 @@ from dwd.features.sql.worker.syntax.expressions import (
 
 _Failing = Callable[[Node, Node], Node]
 _EQUAL = "COMPARE_EQUAL"
-_TIES_WITH_MANY_DIGITS: LiteralString = (
-    f"CASE WHEN abs($1::DOUBLE - $2) < abs($2) * 4e-16::DOUBLE THEN {HAS_MANY_DIGITS} END"
-)
+_TIES_WITH_MANY_DIGITS: LiteralString = f"""CASE WHEN abs($1::DOUBLE - $2) < abs($2) * 4e-16::DOUBLE
+    THEN {HAS_MANY_DIGITS} AND (abs($2) >= $3::DOUBLE OR $1 <> round($1)) END"""
+"""Takes an exact number, a computed one, and the size from which that does not tell an integer from a fraction."""
 _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""
 
 
@@ -106,7 +106,8 @@ def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Fai
     for other in others:
         if _has_many_digits(context, (first, other)):
             pair = (first, other) if context.kind(other) == "numeric" else (other, first)
-            tests.append(let(lambda *both: fill(_TIES_WITH_MANY_DIGITS, *both), *pair))
+            least = constant("0" if may_be_inexact(context, pair[1]) else "4e15")
+            tests.append(let(lambda *each: fill(_TIES_WITH_MANY_DIGITS, *each), *pair, least))
         if may_be_inexact(context, first) or may_be_inexact(context, other):
             tests.append(is_tie(context, first, other))
             if context.kind(first) == context.kind(other):

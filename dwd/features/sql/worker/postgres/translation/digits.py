@@ -26,7 +26,7 @@ _AS_DOUBLE: LiteralString = f"""CASE WHEN abs($1::DOUBLE) < $2::DOUBLE THEN $1::
 _AS_INTEGER: LiteralString = "try_cast($1 * pow(10, 13 - floor(log10(abs($1) + 1e-11::DOUBLE))) AS BIGINT)"
 
 
-def digits_of_exact(context: Context, node: Node) -> tuple[int, int]:
+def _digits_of_exact(context: Context, node: Node) -> tuple[int, int]:
     """Returns the precision and the scale of an integer or a decimal."""
     name = context.type_of(node)
     precision, scale = digits_of(name)
@@ -38,14 +38,14 @@ def may_have_many_digits(context: Context, node: Node) -> bool:
         return False
     if text := node.get("literal", {}).get("text"):
         return len(text.replace(".", "").strip("-0")) > DIGITS_MAX
-    return digits_of_exact(context, node)[0] > DIGITS_MAX
+    return _digits_of_exact(context, node)[0] > DIGITS_MAX
 
 
 def as_double(context: Context, node: Node) -> Node:
     """Returns a DOUBLE that is a decimal of 14 digits only if the number is. A cast rounds 10^18 + 1 to 10^18."""
     if not may_have_many_digits(context, node):
         return cast(node, "DOUBLE")
-    least = constant(f"1e{DIGITS_MAX - digits_of_exact(context, node)[1]}")
+    least = constant(f"1e{DIGITS_MAX - _digits_of_exact(context, node)[1]}")
     return let(lambda one: fill(_AS_DOUBLE, one, least), node) | {"is_as_double": True, "bound_type": "DOUBLE"}
 
 

@@ -7,7 +7,7 @@ fails.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -83,22 +83,26 @@ _IS_CLOSE: LiteralString = "abs($1 - $2) < abs($1) * 1e-11::DOUBLE + $3 + $4 AND
 """Takes two values, and the errors that cancellation has left in them."""
 
 
+def _origins(context: Context, node: Node) -> Iterator[Node]:
+    """Yields the expressions that compute a `numeric`, from behind columns, CASE, min() and the like."""
+    if context.may_have_numerics and context.kind(node) == "numeric":
+        for origin in (context.scopes.definition(one) for one in (node, *context.scopes.united(node))):
+            if choices(origin):
+                yield from (each for one in choices(origin) for each in _origins(context, one))
+            elif context.kind(origin) == "numeric":
+                yield origin
+
+
 def may_be_inexact(context: Context, node: Node) -> bool:
     """A single quotient or average of exact numbers is the nearest DOUBLE, which compares and rounds rightly."""
-    if not context.may_have_numerics or context.kind(node) != "numeric":
-        return False
-    origins = (context.scopes.definition(one) for one in (node, *context.scopes.united(node)))
-    return any(
-        any(may_be_inexact(context, each) for each in choices(one))
-        if choices(one)
-        else context.kind(one) == "numeric" and (context.checks_quotients or function_name(one) not in {"/", "avg"})
-        for one in origins
-    )
+    return any(context.checks_quotients or function_name(one) not in {"/", "avg"} for one in _origins(context, node))
 
 
 def note_compared(context: Context, *compared: Node) -> bool:
     """Notes that the query sorts or matches by these values, and returns whether that needs a check."""
     context.compares_quotients |= context.may_have_numerics and "numeric" in map(context.kind, compared)
+    origins = (each for one in compared for each in _origins(context, one))
+    context.compared_divisors.update(one["constant_divisor"] for one in origins if "constant_divisor" in one)
     return any(may_be_inexact(context, one) for one in compared)
 
 

@@ -15,15 +15,18 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments
 from dwd.features.sql.worker.postgres.translation.context import Context
-from dwd.features.sql.worker.postgres.translation.digits import PLACES, digits_of_exact
+from dwd.features.sql.worker.postgres.translation.digits import PLACES
 from dwd.features.sql.worker.postgres.translation.precision import let
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, fill, mapped
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill, mapped
+from dwd.features.sql.worker.syntax.scopes import outline
 
 SCALE_MAX = 9
 _MANTISSA: LiteralString = "round(abs($1) / pow(10000, floor(log10(abs($1)) / 4)), 11)"
 _WEIGHT: LiteralString = "floor(log10(abs($1)) / 4)::INT"
-_ESTIMATE: LiteralString = """CASE WHEN greatest(abs($1), abs($2)) < 2e15::DOUBLE OR $1 = 0 OR $2 = 0 THEN $1 / $2
-    ELSE sign($1 / $2) * $3 END"""
+_DIVIDED: LiteralString = """coalesce(CASE WHEN $1 = 0 OR $2 = 0 THEN $1 / $2
+    WHEN greatest(abs($1), abs($2)) >= 2e15::DOUBLE THEN NULL
+    WHEN $1::BIGINT * 1000 % $2::BIGINT = 0 OR abs($1 / $2) < 1e-8::DOUBLE THEN $1 / $2 ELSE $3 END, $4)"""
+"""Takes whole operands, the quick result for small ones, and the slow one, which is right for all."""
 _REDUCED: LiteralString = """CASE WHEN $1 > $4::DOUBLE
     OR $3 >= 1e22::DOUBLE AND greatest($1, $2) > 9e15::DOUBLE
     AND abs($1 / $2 - round($1 / $2, 11 - floor(log10($1 / $2))::INT)) < $1 / $2 * 1e-15::DOUBLE
@@ -33,10 +36,14 @@ _REDUCED: LiteralString = """CASE WHEN $1 > $4::DOUBLE
 
 It also fails near a short decimal, if the divisor is too large for `_beside_decimals`.
 """
-_IF_NEAR_DECIMAL: LiteralString = f"""CASE WHEN abs($2) < 1e9::DOUBLE AND $1 = round($1 * 1000000) / 1000000
-    OR abs($3) >= 1e22::DOUBLE OR abs($1) NOT BETWEEN 1e-8::DOUBLE AND 1e36::DOUBLE THEN $1
-    WHEN abs($1 - round($1, {PLACES})) <= abs($1) * 4e-16::DOUBLE THEN sign($1) * $4 ELSE $1 END"""
-"""Takes an estimate and its whole operands. With a small dividend, a quotient near millionths is exact."""
+_EXCESS: LiteralString = "($2::BIGINT::HUGEINT * $4::HUGEINT - ($1 * $4)::BIGINT::HUGEINT * $3::BIGINT)::DOUBLE / $3"
+"""Takes a quotient, its operands and a power of ten. Returns by how much it exceeds its nearest 15 digits."""
+_OF_SMALL: LiteralString = """CASE WHEN $2 = 0 THEN $1 WHEN abs($2) <= 0.005::DOUBLE THEN NULL
+    WHEN $1 = round($1 * $3) / $3 THEN nextafter($1, $2 * 1e300::DOUBLE) ELSE $1 END"""
+"""Takes a quotient, its excess and that power. Gives NULL where PostgreSQL may round the excess away."""
+_OF_LARGE: LiteralString = """CASE WHEN abs($2) >= 1e22::DOUBLE OR abs($1) NOT BETWEEN 1e-8::DOUBLE AND 1e36::DOUBLE
+    THEN $1 ELSE $3 END"""
+"""Takes an estimate, its whole divisor, and the result that needs integers of 38 digits."""
 _BETWEEN_DECIMALS: LiteralString = """CASE WHEN $4 THEN $2 WHEN $5 THEN $3
     ELSE least(greatest(abs($1), nextafter($2, 1e300::DOUBLE)), nextafter($3, 0)) END"""
 """Takes an estimate, the decimals below and above the quotient, and whether PostgreSQL rounds down or up to them."""
@@ -49,10 +56,11 @@ _ORDERED: LiteralString = """CASE WHEN abs($1) NOT BETWEEN 1e-15::DOUBLE AND 1e1
 
 def quotient(context: Context, dividend: Node, divisor: Node) -> Node:
     """Takes exact numbers with up to SCALE_MAX decimals. `with_exact_quotients` completes the result."""
-    digits = [digits_of_exact(context, one) for one in (dividend, divisor)]
-    scale, whole = max(scale for _, scale in digits), max(precision - scale for precision, scale in digits)
+    scale = max(digits_of(context.type_of(one))[1] for one in (dividend, divisor))
     node = fill("$1 / $2", cast(dividend, "DOUBLE"), cast(divisor, "DOUBLE"))
-    return node | {"postgres_kind": "numeric", "scale": scale, "is_wide": whole + scale > 15}
+    if _is_constant(divisor):
+        node["constant_divisor"] = str(outline(divisor))
+    return node | {"postgres_kind": "numeric", "scale": scale}
 
 
 def operands_of(node: Node) -> list[Node]:
@@ -75,11 +83,12 @@ def with_exact_quotients(context: Context) -> Node:
         if "scale" not in node:
             return None
         given = [mapped(one["child"], change) for one in arguments(node)]
-        divided = partial(_divided, node, context.compares_quotients and _is_constant(given[1]))
         if context.compares_quotients and not context.checks_quotients:
+            divided = partial(_divided, node, must_differ=node.get("constant_divisor") in context.compared_divisors)
             result = let(lambda *both: let(partial(_ordered, node), divided(*both), *both), *given)
         else:
-            result = let(divided, *given)
+            is_plain = all(one["class"] in {"COLUMN_REF", "CONSTANT"} for one in given)  # a lambda costs time
+            result = _divided(node, *given) if is_plain else let(partial(_divided, node), *given)
         return result | {"alias": node.get("alias", "")}
 
     return mapped(context.tree, change)
@@ -89,11 +98,23 @@ def _is_constant(node: Node) -> bool:
     return _is_constant(node["child"]) if node["class"] == "CAST" else node["class"] in {"CONSTANT", "PARAMETER"}
 
 
-def _divided(node: Node, must_differ: bool, *given: Node) -> Node:
-    """A quotient of whole numbers is rounded only once, so 0.3 / 0.1 is 3. Beyond 15 digits, they are reduced first.
+def _divided(node: Node, *given: Node, must_differ: bool = False) -> Node:
+    """A quotient of whole numbers is rounded only once, so 0.3 / 0.1 is 3.
 
     With `must_differ`, it fails where the next dividend would give the same DOUBLE, as nanoseconds / 1e9 do.
     """
+    whole = [_whole(node, one) for one in given]
+    unit = fill("pow(10, greatest(14 - floor(log10(abs($1 / $2))), 0))", *whole)
+    quick = let(_of_small, fill("$1 / $2", *whole), *whole, unit)
+    return fill(_DIVIDED, *whole, quick, let(partial(_of_integers, node, must_differ), *given))
+
+
+def _of_small(value: Node, dividend: Node, divisor: Node, unit: Node) -> Node:
+    return let(lambda *each: fill(_OF_SMALL, *each), value, fill(_EXCESS, value, dividend, divisor, unit), unit)
+
+
+def _of_integers(node: Node, must_differ: bool, *given: Node) -> Node:
+    """Reduces the fraction, so that equal quotients give the same DOUBLE."""
 
     def reduced(*both: Node) -> Node:
         parts = (fill("($1 // gcd($2, $3))::DOUBLE", one, *both) for one in both)
@@ -101,17 +122,14 @@ def _divided(node: Node, must_differ: bool, *given: Node) -> Node:
         return let(lambda *each: fill(_REDUCED, *each, limit), *parts, cast(both[1], "DOUBLE"))
 
     def exact(estimate: Node, *both: Node) -> Node:
-        whole = (_whole(node, one) for one in both)
-        return fill(_IF_NEAR_DECIMAL, estimate, *whole, _beside_decimals(node, estimate, *both))
+        return fill(_OF_LARGE, estimate, _whole(node, both[1]), _beside_decimals(node, estimate, *both))
 
-    whole = [_whole(node, one) for one in given]
-    if node["is_wide"]:
-        return let(exact, fill(_ESTIMATE, *whole, let(reduced, *(_integer(node, one) for one in given))), *given)
-    return let(exact, fill("$1 / $2", *whole), *given)
+    size = let(reduced, *(_integer(node, one) for one in given))
+    return let(exact, fill("sign($1) * sign($2) * $3", *given, size), *given)
 
 
 def _beside_decimals(node: Node, estimate: Node, dividend: Node, divisor: Node) -> Node:
-    """Returns the magnitude of the quotient, on the same side of each decimal of 15 digits as PostgreSQL's."""
+    """Returns the estimate, moved to the same side of each decimal of 15 digits as PostgreSQL's."""
     places = fill(PLACES, estimate)
     sql: LiteralString = "greatest(16 - 4 * $1 + 4 * $2::INT, $3) - $4"
     further = fill(sql, fill(_WEIGHT, estimate), has_more_decimals(dividend, divisor), constant(node["scale"]), places)
@@ -123,7 +141,7 @@ def _beside_decimals(node: Node, estimate: Node, dividend: Node, divisor: Node) 
         return fill(_BETWEEN_DECIMALS, estimate, *ends, rounds_down, rounds_up)
 
     shifted = _shifted(_integer(node, dividend), places), _shifted(_integer(node, divisor), fill("-$1", places))
-    return let(result, estimate, places, *shifted, _shifted(constant(2), further))
+    return fill("sign($1) * $2", estimate, let(result, estimate, places, *shifted, _shifted(constant(2), further)))
 
 
 def _ordered(node: Node, value: Node, dividend: Node, divisor: Node) -> Node:
