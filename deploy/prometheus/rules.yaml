@@ -134,6 +134,17 @@ groups:
       description: The daemon's S3 worker processes are crashing, hanging or being killed. Requests in progress on those workers are aborted.
       command: dwctl worker gateways
       runbook: docs/how-to/serve-s3.md#use-more-cores
+  - alert: DeviceProcessesDying
+    expr: sum by (cluster, node) (((dwd_devices_processes_replaced_total unless dwd_devices_processes_replaced_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_devices_processes_replaced_total[15m])) >= 3
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device processes on {{ $labels.node }} keep exiting
+      description: The processes that own the node's devices are crashing, hanging or being killed. Each time, a device is unavailable for some seconds.
+      command: dwctl device list
+      runbook: docs/how-to/serve-s3.md#use-more-cores
   - alert: WorkerFailing
     expr: max by (cluster, node, worker) (dwd_runtime_worker_failures) >= 5
     for: 10m

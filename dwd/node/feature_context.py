@@ -18,6 +18,7 @@ from dwd.node.gateway_workers.daemon.pool import WorkerPool
 from dwd.node.installation import installation_of, s3_listener
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.processes.supervisor import child_processes
 from dwd.node.serving.readiness import health_of
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.runtime.config.sections import Section
@@ -51,6 +52,7 @@ def feature_context(
         routes=network.routes,
         workers=background.workers,
         gateway_workers=worker_pool.status,
+        child_processes=child_processes,
         keyring=lambda: node_context.keyring,
         loop_lag=lag.seconds,
         s3=s3_listener(node_context.settings),

@@ -946,6 +946,8 @@ COMMENTS = {
     'dwd.admin.v1.NodeInfo.audit_lost': 'The number of audit events that the node failed to write to the audit log since its daemon started.',
     'dwd.admin.v1.NodeInfo.audit_waiting': "The number of audit events in the node's spool. Present only if the node cannot write to the audit log.",
     'dwd.admin.v1.NodeInfo.certificate': 'The certificate that the node reports. Absent if the node does not respond.',
+    'dwd.admin.v1.NodeInfo.child_failure': 'Why a gateway worker or device process last had to be replaced. Absent if none was since the daemon started.',
+    'dwd.admin.v1.NodeInfo.child_memory_bytes': 'The resident memory of the largest gateway worker or device process, in bytes. Absent if there is none.',
     'dwd.admin.v1.NodeInfo.clock_off': 'True if the clock offset is so large that the node does not lead any group.',
     'dwd.admin.v1.NodeInfo.clock_offset_seconds': 'The clock offset from the median of a quorum of nodes, in seconds. Positive if this clock is ahead.',
     'dwd.admin.v1.NodeInfo.disk_slow': 'True if the disk is so slow that the node transfers its leaderships to other nodes.',

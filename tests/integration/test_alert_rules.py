@@ -23,6 +23,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
+from dwd.runtime.processes import lock_holder
 from tests.fakes.proofs import proves
 from tests.integration.alert_watch import AlertWatch
 from tests.integration.clients import client_at
@@ -405,6 +406,21 @@ def test_outbox_raises_an_alert_before_it_loses_events(alerts: AlertWatch) -> No
     configure(NotificationConfiguration={})
     alerts.do("remote", "remove", "hook", "--yes")
     alerts.resolve("NotificationOutboxFilling", "NotificationsDropped")
+
+
+@on(1, DWD_BLOCKS_DEVICE_PROCESSES="true")
+@proves("DeviceProcessesDying")
+def test_killed_device_processes_raise_an_alert(alerts: AlertWatch) -> None:
+    lock = Path(alerts.do("device", "list").json["devices"][0]["path"]) / "lock"
+
+    def kill() -> None:
+        if (process := lock_holder(lock)) and process != alerts.cluster.pid("n1"):
+            with suppress(ProcessLookupError):
+                os.kill(process, signal.SIGKILL)
+
+    alerts.tune("DeviceProcessesDying", 1)
+    alerts.fires("DeviceProcessesDying", kill, node="n1")
+    alerts.resolve("DeviceProcessesDying")
 
 
 @on(1, DWD_GATEWAY_WORKERS="1")

@@ -158,6 +158,28 @@ def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: P
     assert {one.node for one in absences(traffic.seen)} == {"n2"}
 
 
+@pytest.mark.parametrize(("release", "reason"), [(CRASHING, "gateway worker exited"), (LEAKING, "keeps growing")])
+def test_canary_goes_back_when_its_worker_has_the_fault(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, release: str, reason: str
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    with serving(tmp_path, THIS, release) as (lab, _):
+        lab.ask("upgrade", "start", release, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
+        await_upgrade(lab, "the canary soaks", lambda found: found["job"]["step_name"] == "soak")
+        canary = store_of({**lab.document["s3"], "endpoint": lab.document["s3"]["endpoints"][1]}, BUCKET)
+
+        def serves() -> bool:
+            workers = lab.ask("worker", "gateways")["gateway_workers"]
+            return [one["state"] for one in workers] == ["serving"] * len(lab.names)
+
+        eventually("the workers serve", serves)
+        with suppress(BaseError):
+            canary.get(wheels.POISON)
+        assert phase(await_rest(lab)) == "rolled back"
+        assert reason in lab.upgrade()["upgrade"]["reason"]
+        await_release(lab, THIS)
+
+
 def test_one_of_two_operators_upgrades_and_the_other_resumes_what_was_left(tmp_path: Path) -> None:
     with serving(tmp_path, THIS, NEXT) as (lab, traffic):
         operators = {name: tmp_path / name for name in ("ada", "bob")}

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
+from dwd.api.admin.gateway_workers import ChildProcesses
 from dwd.base.frozen import frozen
 from dwd.objects.values import Caller
 
@@ -222,6 +223,7 @@ class AdminContext:
     """Of the cluster, as far as this node knows, also without a copy of control."""
     note_event: Callable[[AuditEvent], None]
     """Adds an event to the audit log without waiting."""
+    child_processes: Callable[[], ChildProcesses] = ChildProcesses
 
     def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
         """Absolute, on the clock's monotonic side. While a group here has no leader an operation gets

@@ -28,3 +28,11 @@ class GatewayWorker:
     requests: int
     replaced: int
     last_end: str
+
+
+@frozen
+class ChildProcesses:
+    """Sums up the gateway workers and device processes of a daemon."""
+
+    largest_bytes: int = 0
+    last_failure: str = ""

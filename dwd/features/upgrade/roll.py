@@ -315,7 +315,7 @@ class Soak:
             return f"it is running {node.release} again"
         if restarted(self._watch, node.uptime_seconds, now_ms):
             return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
-        return next(iter(node.faults), "")
+        return f"its {node.child_failure}" if node.child_failure else next(iter(node.faults), "")
 
     async def _clients_suffer(self, *, last: bool) -> str:
         """Judges once for each sample of the metrics. Before the end, a fault has to show twice in a row."""

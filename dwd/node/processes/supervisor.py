@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
+from weakref import WeakSet
 
 import structlog
 
-from dwd.api.admin.gateway_workers import GatewayWorker, GatewayWorkerState
+from dwd.api.admin.gateway_workers import ChildProcesses, GatewayWorker, GatewayWorkerState
 from dwd.api.config import Gateway
 from dwd.base import backoff
 from dwd.base.clock import Clock
@@ -41,6 +42,8 @@ _REPLACED = metrics.counter(
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
+_ASKED = "was asked to stop"
+_supervised: WeakSet[WorkerProcess] = WeakSet()
 
 
 @frozen
@@ -74,11 +77,12 @@ class WorkerProcess:
         self._clock, self._tasks = clock, tasks
         self._child: ChildProcess | None = None
         self._woken, self._stopping = asyncio.Event(), asyncio.Event()
-        self.last_end = ""
+        self.last_end = self.last_failure = ""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self.on_crash: Callable[[int], None] = lambda _: None
         """Is called with the number of a worker that has served and then exits without being drained."""
+        _supervised.add(self)
 
     async def run(self) -> None:
         """Returns after `stop`, once the worker has ended."""
@@ -91,6 +95,8 @@ class WorkerProcess:
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self.last_end, self.replaced = reason, self.replaced + 1
+            if reason != _ASKED:
+                self.last_failure = f"{self._kind.name} {reason}"
             self._kind.count_replacement()
             _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
             self._become(GatewayWorkerState.BACKING_OFF)
@@ -165,7 +171,7 @@ class WorkerProcess:
 
     def _why_leave(self, child: ChildProcess) -> str:
         if child.leaving or self._stopping.is_set():
-            return "was asked to stop"
+            return _ASKED
         if (held := resident_bytes(child.pid)) > self._limits.worker_bytes_max:
             return f"used {format_bytes(held)} of memory, more than [gateway] worker_bytes_max"
         return ""
@@ -174,6 +180,13 @@ class WorkerProcess:
         if state is not self.state:
             self.state = state
             self._changed()
+
+
+def child_processes() -> ChildProcesses:
+    return ChildProcesses(
+        largest_bytes=max((one.status().resident_bytes for one in _supervised), default=0),
+        last_failure=max((one.last_failure for one in _supervised), default=""),
+    )
 
 
 async def _wait(event: asyncio.Event, seconds: float) -> None:

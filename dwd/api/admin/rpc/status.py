@@ -55,6 +55,11 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     reply.node.state = "up"
     reply.node.version = context.version
     reply.node.memory_bytes = resident_bytes()
+    children = context.child_processes()
+    if children.largest_bytes:
+        reply.node.child_memory_bytes = children.largest_bytes
+    if children.last_failure:
+        reply.node.child_failure = children.last_failure
     reply.node.uptime_seconds = context.clock.monotonic() - context.started
     reply.node.loop_lag_seconds = context.loop_lag()
     reply.node.cpu_seconds = time.process_time()

@@ -244,6 +244,22 @@ RULES = (
         runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
     Rule(
+        name="DeviceProcessesDying",
+        condition=Rate(
+            gain("dwd.devices.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="Device processes on {node} keep exiting",
+        meaning="The processes that own the node's devices are crashing, hanging or being killed.",
+        impact="Each time, a device is unavailable for some seconds.",
+        diagnosis="List the devices, and check the node's log for the reason each process exited.",
+        command="dwctl device list",
+        mitigation="If the kernel's OOM killer stops them, add memory. Otherwise, collect a support bundle.",
+        runbook="docs/how-to/serve-s3.md#use-more-cores",
+    ),
+    Rule(
         name="WorkerFailing",
         condition=Threshold(
             level("dwd.runtime.worker.failures", NODE, "worker"),

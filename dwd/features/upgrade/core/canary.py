@@ -1,6 +1,6 @@
 """Judges the canary against the nodes that still run the old release, over the same seconds.
 
-    restart    its daemon ended unasked, even once
+    restart    one of its processes ended unasked, even once
     errors     it fails over 1 % of its requests, and 3 times the share of its peers
     latency    for some operation, its 90th percentile is 3 times that of its slowest peer, and 25 ms more
     memory     it keeps outgrowing its largest peer, and is a quarter and 64 MiB above it

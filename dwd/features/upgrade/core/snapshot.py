@@ -20,6 +20,8 @@ class NodeSnapshot:
     release: str = ""
     uptime_seconds: float = 0.0
     memory_bytes: int = 0
+    """Of its largest process. A sum would count more workers as more usage."""
+    child_failure: str = ""
     leads: frozenset[GroupId] = frozenset()
     applied: Mapping[GroupId, int] = field(default_factory=dict)
     """The applied index of each healthy replica on the node."""
