@@ -173,7 +173,7 @@ def test_canary_goes_back_when_its_worker_has_the_fault(
             return [one["state"] for one in workers] == ["serving"] * len(lab.names)
 
         eventually("the workers serve", serves)
-        with suppress(BaseError):
+        with suppress(BaseError, FileNotFoundError):
             canary.get(wheels.POISON)
         assert phase(await_rest(lab)) == "rolled back"
         assert reason in lab.upgrade()["upgrade"]["reason"]
