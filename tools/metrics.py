@@ -38,7 +38,7 @@ histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram app
   Other machines get these metrics only with `[rest] public_bucket_metrics`.
 * `device` and `peer` are IDs as `dwctl` shows them. `group` is the number of a Raft group; 0 is the control group.
 * The gauges of a gateway worker have one more label, `gateway_worker`. Its counters are added to the daemon's.
-* The file descriptors of a device process have the label `device_process`, which is the ID of its device.
+* The memory and file descriptors of a device process have the label `device_process`, the ID of its device.
 * Label sets of a counter or histogram beyond the first 1,000 are counted under the label `overflow`.
 
 `/metrics` also has the standard metrics of Prometheus's client libraries, for the daemon's own process:

@@ -2,6 +2,9 @@
 
 from enum import Enum
 
+FAILED_DRAIN_SECONDS = 2.0
+"""A failed node rejects new requests, and gives those in progress this long to finish."""
+
 
 class Admission(Enum):
     OPEN = "open"

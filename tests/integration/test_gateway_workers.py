@@ -184,3 +184,21 @@ def test_upload_ends_well_when_the_daemon_is_stopped_in_its_middle(node: Node) -
         connection.send(BODY[9:])
         assert connection.getresponse().status == 200
         assert daemon.process.wait(60) == 0
+
+
+def test_worker_closes_kept_connections_while_load_balancers_get_notice(node: Node) -> None:
+    node.configure("[gateway]\nworkers = 1\n[stop]\nnotice_seconds = 60\n")
+    with node.daemon() as daemon, closing(http.client.HTTPConnection(node.s3, timeout=60)) as connection:
+        node.wait_ready(daemon)
+        target = signed(stocked(node), "get_object")
+
+        def is_closed() -> bool:
+            connection.request("GET", target)
+            with connection.getresponse() as response:
+                response.read()
+                return response.will_close
+
+        assert not is_closed()
+        daemon.process.send_signal(signal.SIGTERM)
+        until("the connection is closed", is_closed, seconds=30)
+        daemon.process.kill()

@@ -40,7 +40,9 @@ NODES = Board(
                 limits=((0, "red"), (_DAY, "orange"), (7 * _DAY, "green")),
             ),
             panel("CPU", "100 % is one core. Includes gateway workers.", line("process.cpu", by="node")),
-            panel("Memory", "Resident memory, including gateway workers.", line("process.memory", by="node")),
+            panel(
+                "Memory", "Resident memory, including workers and device processes.", line("process.memory", by="node")
+            ),
             panel(
                 "File descriptors",
                 "Open file descriptors, as a percentage of the limit.",

@@ -36,3 +36,5 @@ class ChildProcesses:
 
     largest_bytes: int = 0
     last_failure: str = ""
+    failed_at: float = 0.0
+    """On the monotonic clock."""

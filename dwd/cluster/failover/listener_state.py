@@ -35,6 +35,9 @@ class ListenerState:
         """Sets how clients are treated from now on, since the daemon is stopping."""
         self._stopping = admission
 
+    def stopping(self) -> Admission | None:
+        return self._stopping
+
     def why_not_ready(self) -> str:
         """Implements the readiness check from which load balancers learn of a failover or a stop."""
         if self._stopping is not None:

@@ -26,23 +26,31 @@ def process(root: Path = ROOT) -> Process:
         used = count_open()
     except OSError:
         used = limit
-    status = kernel_text(root / "proc/self/status")
+    children = _children(root)
+    statuses = [kernel_text(one / "status") for one in (root / "proc/self", *children)]
     return Process(
         descriptors_limit=limit,
-        descriptors_open=used,
+        descriptors_open=max([used, *map(_open_in, children)]),
         memory_limit=memory_bytes(root),
-        resident=sum(_kibibytes(one, "VmRSS") for one in (status, *_children(root))) * KIB,
-        swapped=_kibibytes(status, "VmSwap") * KIB,
+        resident=sum(_kibibytes(one, "VmRSS") for one in statuses) * KIB,
+        swapped=sum(_kibibytes(one, "VmSwap") for one in statuses) * KIB,
         cores=cores(root),
         boot=kernel_text(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )
 
 
-def _children(root: Path) -> list[str]:
-    """Returns the status of each worker and device process, which count against the daemon's memory limit."""
+def _children(root: Path) -> list[Path]:
+    """Returns the folder of each worker and device process, which share the daemon's limits."""
     numbers = kernel_text(root / f"proc/self/task/{os.getpid()}/children").split()
-    return [kernel_text(root / "proc" / number / "status") for number in numbers]
+    return [root / "proc" / number for number in numbers]
+
+
+def _open_in(process: Path) -> int:
+    try:
+        return sum(1 for _ in (process / "fd").iterdir())
+    except OSError:  # it has exited, or is sandboxed
+        return 0
 
 
 def disk(path: Path, root: Path = ROOT) -> Disk:

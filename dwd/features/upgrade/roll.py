@@ -27,7 +27,7 @@ from dwd.features.slo.core.burns import breach
 from dwd.features.upgrade import abort, node_upgrader
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
-from dwd.features.upgrade.core.canary import SoakCursor, evidence, leak, regression, restarted
+from dwd.features.upgrade.core.canary import SoakCursor, child_fault, evidence, leak, regression, restarted
 from dwd.features.upgrade.core.preflight import Check, require_clear
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import (
@@ -315,7 +315,7 @@ class Soak:
             return f"it is running {node.release} again"
         if restarted(self._watch, node.uptime_seconds, now_ms):
             return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
-        return f"its {node.child_failure}" if node.child_failure else next(iter(node.faults), "")
+        return child_fault(self._watch, node, now_ms) or next(iter(node.faults), "")
 
     async def _clients_suffer(self, *, last: bool) -> str:
         """Judges once for each sample of the metrics. Before the end, a fault has to show twice in a row."""

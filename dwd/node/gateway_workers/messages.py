@@ -12,6 +12,7 @@ from pydantic import BaseModel, ConfigDict
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.admission import Admission
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
 from dwd.base.slo.meter import Count
@@ -70,6 +71,9 @@ class DaemonState(_Message):
     suspects: frozenset[str] = frozenset()
     """The callers whose requests must be forwarded to the daemon."""
     suspects_generation: int = 0
+    stopping: Admission | None = None
+    """How clients are treated, once the daemon is stopping."""
+    is_overloaded: bool = False
 
 
 class WorkerReport(_Message):

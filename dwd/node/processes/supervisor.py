@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
-from weakref import WeakSet
 
 import structlog
 
@@ -43,7 +42,7 @@ _REPLACED = metrics.counter(
 )
 _log = structlog.get_logger("dwd.node")
 _ASKED = "was asked to stop"
-_supervised: WeakSet[WorkerProcess] = WeakSet()
+_supervised: set[WorkerProcess] = set()
 
 
 @frozen
@@ -77,15 +76,23 @@ class WorkerProcess:
         self._clock, self._tasks = clock, tasks
         self._child: ChildProcess | None = None
         self._woken, self._stopping = asyncio.Event(), asyncio.Event()
-        self.last_end = self.last_failure = ""
+        self.last_end = ""
+        self.last_failure = (0.0, "")
+        """When and why a process last ended without being asked."""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self.on_crash: Callable[[int], None] = lambda _: None
         """Is called with the number of a worker that has served and then exits without being drained."""
-        _supervised.add(self)
 
     async def run(self) -> None:
         """Returns after `stop`, once the worker has ended."""
+        _supervised.add(self)
+        try:
+            await self._keep_running()
+        finally:
+            _supervised.discard(self)
+
+    async def _keep_running(self) -> None:
         pause = 0.0
         while not self._stopping.is_set():
             began = self._clock.monotonic()
@@ -96,7 +103,7 @@ class WorkerProcess:
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self.last_end, self.replaced = reason, self.replaced + 1
             if reason != _ASKED:
-                self.last_failure = f"{self._kind.name} {reason}"
+                self.last_failure = (self._clock.monotonic(), f"{self._kind.name} {reason}")
             self._kind.count_replacement()
             _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
             self._become(GatewayWorkerState.BACKING_OFF)
@@ -183,9 +190,11 @@ class WorkerProcess:
 
 
 def child_processes() -> ChildProcesses:
+    failed_at, failure = max((one.last_failure for one in _supervised), default=(0.0, ""))
     return ChildProcesses(
         largest_bytes=max((one.status().resident_bytes for one in _supervised), default=0),
-        last_failure=max((one.last_failure for one in _supervised), default=""),
+        last_failure=failure,
+        failed_at=failed_at,
     )
 
 

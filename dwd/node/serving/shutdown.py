@@ -9,15 +9,12 @@ from __future__ import annotations
 
 import asyncio
 
-from dwd.base.admission import Admission
+from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.meta.quorum_watch import until_quorum_is_lost
 from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
 from dwd.runtime.tasks import Tasks
-
-FAILED_DRAIN_SECONDS = 2.0
-"""A failed node rejects new requests, and gives those in progress this long to finish."""
 
 
 class GracefulShutdown:

@@ -60,6 +60,7 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
         reply.node.child_memory_bytes = children.largest_bytes
     if children.last_failure:
         reply.node.child_failure = children.last_failure
+        reply.node.child_failure_age_seconds = context.clock.monotonic() - children.failed_at
     reply.node.uptime_seconds = context.clock.monotonic() - context.started
     reply.node.loop_lag_seconds = context.loop_lag()
     reply.node.cpu_seconds = time.process_time()

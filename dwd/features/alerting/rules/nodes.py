@@ -238,8 +238,8 @@ RULES = (
         diagnosis="List the workers, and check the node's log for the reason each one exited.",
         command="dwctl worker gateways",
         mitigation=(
-            "If the kernel's OOM killer stops them, run fewer workers or add memory. Otherwise, collect a support "
-            "bundle."
+            "If the kernel's OOM killer stops them, run fewer workers or add memory. Otherwise, report a bug with "
+            "the node's log."
         ),
         runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
@@ -256,7 +256,7 @@ RULES = (
         impact="Each time, a device is unavailable for some seconds.",
         diagnosis="List the devices, and check the node's log for the reason each process exited.",
         command="dwctl device list",
-        mitigation="If the kernel's OOM killer stops them, add memory. Otherwise, collect a support bundle.",
+        mitigation="If the kernel's OOM killer stops them, add memory. Otherwise, report a bug with the node's log.",
         runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
     Rule(

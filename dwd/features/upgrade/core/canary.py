@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB, counted, format_bytes, format_duration
-from dwd.features.upgrade.core.snapshot import ClusterSnapshot
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 
 FACTOR = 3.0
 QUANTILE = 0.9
@@ -81,6 +81,13 @@ def restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool:
     """Returns whether the daemon has started since the last look, however long ago that was."""
     unseen_seconds = (now_ms - watch.seen_unix_ms) / 1000
     return bool(watch.looks) and uptime_seconds < max(watch.uptime_seconds, unseen_seconds - START_SLACK_SECONDS)
+
+
+def child_fault(watch: SoakCursor, node: NodeSnapshot, now_ms: int) -> str:
+    """Returns how a gateway worker or a device process has ended since the first look, or nothing."""
+    watched_seconds = watch.seconds + (now_ms - watch.seen_unix_ms) / 1000 if watch.looks else 0.0
+    is_recent = node.child_failure_age_seconds <= watched_seconds + START_SLACK_SECONDS
+    return f"its {node.child_failure}" if node.child_failure and is_recent else ""
 
 
 def leak(watch: SoakCursor) -> str:

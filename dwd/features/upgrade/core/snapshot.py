@@ -22,6 +22,7 @@ class NodeSnapshot:
     memory_bytes: int = 0
     """Of its largest process. A sum would count more workers as more usage."""
     child_failure: str = ""
+    child_failure_age_seconds: float = 0.0
     leads: frozenset[GroupId] = frozenset()
     applied: Mapping[GroupId, int] = field(default_factory=dict)
     """The applied index of each healthy replica on the node."""

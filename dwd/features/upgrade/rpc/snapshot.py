@@ -73,6 +73,7 @@ def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]
         uptime_seconds=reply.node.uptime_seconds,
         memory_bytes=max(reply.node.memory_bytes, reply.node.child_memory_bytes),
         child_failure=reply.node.child_failure,
+        child_failure_age_seconds=reply.node.child_failure_age_seconds,
         leads=frozenset(GroupId(one.group) for one in reply.groups if _is_led(one)),
         applied={GroupId(one.group): one.applied_index for one in sound},
         faults=tuple(

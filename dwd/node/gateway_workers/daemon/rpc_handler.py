@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from dwd.api.s3.server import S3Server
+from dwd.base.admission import Admission
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -39,7 +40,9 @@ class WorkerRpcHandler:
         *,
         await_first_check: Callable[[], Awaitable[None]],
         pass_local: PassLocal | None = None,
+        stopping: Callable[[], Admission | None] = lambda: None,
     ) -> None:
+        self._stopping = stopping
         self._middleware, self._await_first_check = middleware, await_first_check
         self.fragments, self.pass_local = fragments, pass_local
         self._network, self._store, self._server = network, store, server
@@ -70,6 +73,8 @@ class WorkerRpcHandler:
             objectives=self._server.meter.objectives,
             suspects=frozenset(filter(str.isascii, self._middleware.suspects.names)),
             suspects_generation=self._middleware.suspects.generation,
+            stopping=self._stopping(),
+            is_overloaded=self._server.queue.is_overloaded(),
         )
 
     def take(self, found: WorkerReport) -> None:

@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.server import S3Server
+from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import MIB
@@ -80,6 +81,7 @@ class Gateway:
             freshness=DaemonFreshness(host, self._daemon, process.clock),
         )
         self._triage = Triage(self._meta.view, self._databases)
+        self._listener_state = ListenerState(process.identity.node_id, self._meta.view.topology_or_none)
         self._tally = IncrementTracker()
         self._forwarder = Forwarder(line, tasks, self._is_plain)
         self._middleware = WorkerMiddleware(line, tasks, self._is_checked)
@@ -116,7 +118,8 @@ class Gateway:
             self._forwarder,
             self._middleware,
         )
-        self._server.admission = ListenerState(process.identity.node_id, meta.view.topology_or_none).admission
+        self._server.admission = self._listener_state.admission
+        self._server.queue.is_overloaded = lambda: self._news.is_overloaded
         return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain}
 
     def leave(self) -> None:
@@ -172,13 +175,16 @@ class Gateway:
         for node, _ in before.addresses.items() - news.addresses.items():
             has_failed = news.addresses.get(node, "").startswith(TUNNEL)
             self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
+        if news.stopping is not None:
+            self._listener_state.stop(news.stopping)
         self._forwarder.suspected = news.suspects
         self._databases.follow_all(news.groups)
         self._server.meter.follow(news.objectives)
 
     async def _drain(self, _call: IpcCall) -> bytes:
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
-        await self._server.stop(self._process.settings.stop.drain_seconds)
+        has_failed = self._news.stopping is Admission.CLOSED
+        await self._server.stop(FAILED_DRAIN_SECONDS if has_failed else self._process.settings.stop.drain_seconds)
         return b""
 
     async def _leave_without_quorum(self) -> None:

@@ -75,6 +75,12 @@ def test_memory_of_child_processes_counts_as_the_daemons(tmp_path: Path) -> None
     assert system.process(lay(tmp_path, files)).resident == 7 * MIB
 
 
+def test_child_with_the_most_descriptors_counts(tmp_path: Path) -> None:
+    count = system.process(tmp_path).descriptors_open + 100
+    files = {f"proc/7/fd/{number}": "" for number in range(count)} | {f"proc/self/task/{os.getpid()}/children": "7 9 "}
+    assert system.process(lay(tmp_path, files)).descriptors_open == count
+
+
 def test_machine_counts_when_a_sandbox_hides_everything(tmp_path: Path) -> None:
     found = system.process(tmp_path)
     assert (found.memory_limit > 64 * MIB, found.cores >= 1, found.boot) == (True, True, "")

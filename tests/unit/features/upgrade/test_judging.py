@@ -15,7 +15,7 @@ from dwd.base.slo.objectives import Indicator, Objective
 from dwd.base.units import MIB, natural
 from dwd.features.slo.core.burns import Burn, breach, spans_of
 from dwd.features.upgrade.core.arguments import parse_spec
-from dwd.features.upgrade.core.canary import Served, SoakCursor, evidence, leak, regression, restarted
+from dwd.features.upgrade.core.canary import Served, SoakCursor, child_fault, evidence, leak, regression, restarted
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import Method, OnFailure, UpgradeSpec
 from dwd.features.upgrade.core.waves import choose_canary, forecast
@@ -156,6 +156,12 @@ def test_only_growth_that_goes_on_and_that_peers_lack_is_a_leak() -> None:
     assert not leak(watched(rising, rising)), "the load grows"
     assert not leak(watched([min(one, 380) for one in rising], flat)), "a cache has filled"
     assert not leak(watched(rising, [500] * 300)), "it warms up to what its peers hold"
+
+
+@pytest.mark.parametrize(("age", "fault"), [(1, "its worker exited"), (150, "its worker exited"), (3600, "")])
+def test_only_a_child_that_failed_during_the_soak_counts(age: float, fault: str) -> None:
+    node = replace(snapshot("a/1").nodes["n1"], child_failure="worker exited", child_failure_age_seconds=age)
+    assert child_fault(SoakCursor(looks=9, seconds=100, seen_unix_ms=0), node, 60_000) == fault
 
 
 def test_restart_is_seen_however_long_nobody_looked() -> None:
