@@ -172,13 +172,15 @@ def test_bulk_sockets_of_the_processes_end_with_their_calls(store: Store) -> Non
     store.put("a", "b")
     processes, daemons = store.processes(), [node["pid"] for node in store.cluster.document["nodes"]]
     assert tcp_sockets(processes[2])
+    workers = store.cluster.dwctl("worker", "gateways").good().json["gateway_workers"]  # they have calls of their own
+    stopped = [*daemons[:2], *filter(None, (one["pid"] for one in workers))]
     try:
-        for daemon in daemons[:2]:
-            os.kill(daemon, signal.SIGSTOP)
+        for process in stopped:
+            os.kill(process, signal.SIGSTOP)
         until("the sockets have ended", lambda: not tcp_sockets(processes[2]))
     finally:
-        for daemon in daemons[:2]:
-            os.kill(daemon, signal.SIGCONT)
+        for process in stopped:
+            os.kill(process, signal.SIGCONT)
 
 
 @pytest.mark.campaign
