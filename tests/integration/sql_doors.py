@@ -184,7 +184,13 @@ class Footprint:
         until("the queries have left nothing", look, seconds=20)
 
     def _sockets_now(self) -> int:
-        return sum(str(path.readlink()).startswith("socket:") for path in Path(f"/proc/{self._daemon}/fd").iterdir())
+        """Leaves out the pooled streams to device processes, which outlive a query."""
+        devices = (pid for pid in _children(self._daemon) if b"dwd.node.device_processes" in _read(pid, "cmdline"))
+        return _sockets(self._daemon) - sum(map(_sockets, devices))
+
+
+def _sockets(pid: int) -> int:
+    return sum(str(path.readlink()).startswith("socket:") for path in Path(f"/proc/{pid}/fd").iterdir())
 
 
 def _children(parent: int) -> list[int]:
