@@ -21,6 +21,7 @@ from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.worker.encoders.choice import encoder_for
 from dwd.features.sql.worker.failures import advised_of_columns, explained
 from dwd.features.sql.worker.postgres.copy_rows import copy_encoder
+from dwd.features.sql.worker.postgres.translation.quotients import LARGE_OPERANDS
 from dwd.features.sql.worker.query import Query
 
 BATCH_ROWS = 2048
@@ -49,24 +50,36 @@ class Compiled:
     """All columns of those tables, for the hint of an error."""
     sampled: bool = False
     """Files outside the sample may have further columns."""
+    with_checks: Callable[[], Compiled] | None = None
+    """Returns the slower form of the query, which can compare quotients of large operands."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
-    mode, plan = query.statement.mode, ""
     with _telling_fractions(query):
-        require_query(query.connection, compiled.text)
-        relation = _bound(query, compiled)
-        if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
-            _tell_head(query, compiled, relation)
-            plan = _plan(query, compiled, mode)
-        else:
-            if compiled.explain is not None:
-                lines = _plan(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
-                relation = query.connection.sql('SELECT unnest(?::VARCHAR[]) AS "QUERY PLAN"', params=[lines])
-            _tell_head(query, compiled, relation)
-            if mode is Mode.RUN:
-                _tell_rows(query, relation)
+        try:
+            plan = _run(query, compiled)
+        except (duckdb.Error, pa.ArrowException, OSError) as error:
+            if not compiled.with_checks or LARGE_OPERANDS not in str(error) or Kind.BATCH in query.daemon.told:
+                raise
+            plan = _run(query, compiled.with_checks())
     query.daemon.tell(Kind.DONE, plan.encode())
+
+
+def _run(query: Query, compiled: Compiled) -> str:
+    """Tells the columns and the rows. Returns the plan, if the mode asks for one."""
+    mode = query.statement.mode
+    require_query(query.connection, compiled.text)
+    relation = _bound(query, compiled)
+    if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
+        _tell_head(query, compiled, relation)
+        return _plan(query, compiled, mode)
+    if compiled.explain is not None:
+        lines = _plan(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
+        relation = query.connection.sql('SELECT unnest(?::VARCHAR[]) AS "QUERY PLAN"', params=[lines])
+    _tell_head(query, compiled, relation)
+    if mode is Mode.RUN:
+        _tell_rows(query, relation)
+    return ""
 
 
 def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
@@ -98,6 +111,8 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
 
 
 def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
+    if Kind.HEAD in query.daemon.told:
+        return
     kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
     columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
     parameters = tuple(Column(name=name, type=compiled.parameter_types.get(name, "")) for name in compiled.parameters)

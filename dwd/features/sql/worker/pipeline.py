@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
+from functools import partial
 
 import duckdb
 
@@ -11,6 +13,7 @@ from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.frames import Findings, Kind, Protection, Ready
 from dwd.features.sql.core.statements import Dialect, Limits, Statement
 from dwd.features.sql.guard.check import check
+from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.watch import inspect
 from dwd.features.sql.worker import database, sandbox
 from dwd.features.sql.worker.coercion import with_exact_parameters
@@ -22,7 +25,7 @@ from dwd.features.sql.worker.files.system import FoundFiles
 from dwd.features.sql.worker.numbers import require_exact
 from dwd.features.sql.worker.postgres.introspection import check_with_introspection
 from dwd.features.sql.worker.postgres.parameter_types import inferred_types, with_types
-from dwd.features.sql.worker.postgres.translation.translator import translated
+from dwd.features.sql.worker.postgres.translation.translator import Position, translated
 from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.spills import Spills
 from dwd.features.sql.worker.tables.binding import bind_tables
@@ -86,8 +89,16 @@ def compiled(query: Query) -> Compiled:
     sampled = bind_files(query, checked)
     if types := inferred_types(query, checked):
         checked, position = with_types(checked, position, types)
-    if query.statement.dialect is Dialect.POSTGRES:
-        checked, position = translated(query.connection, checked, position)
+    known = partial(_with_tables, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
+    if query.statement.dialect is not Dialect.POSTGRES:
+        return known(checked, position)
+    translation = partial(translated, query.connection, checked, position)
+    return replace(known(*translation()), with_checks=lambda: known(*translation(checks_quotients=True)))
+
+
+def _with_tables(
+    query: Query, types: dict[str, str], checked: Checked, position: Position, *, sampled: bool
+) -> Compiled:
     checked = with_exact_parameters(query.connection, checked, query.statement.dialect)
     require_exact(query.connection, checked.values)
     scans = bind_tables(query.connection, checked, query.daemon.scan)
@@ -95,7 +106,7 @@ def compiled(query: Query) -> Compiled:
         text=checked.text,
         values=checked.values,
         parameters=checked.parameters,
-        parameter_types={name: kind.name for name, kind in types.items()},
+        parameter_types=types,
         explain=checked.explain,
         position=position,
         scans=scans,

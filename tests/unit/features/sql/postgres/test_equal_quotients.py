@@ -72,6 +72,47 @@ def test_quotient_is_rounded_only_once(sql: Sql, expression: str, text: str) -> 
     assert ask(sql, f"select ({expression})::text").rows == [[text]]
 
 
+LARGE = "with x(id, p, q) as (values (1, 999999999.0, 1000000000), (2, {})), y as (select p / q v from x) "
+
+
+@pytest.mark.parametrize(
+    ("query", "rows"),
+    [
+        ("select id from x order by p / q, id", [[1], [2]]),
+        ("select count(*) from (select distinct * from y) z", [[1]]),
+        ("select min(v) = max(v) from y", [[True]]),
+        ("select count(*) from y a, y b where a.v - b.v = 0", [[4]]),
+    ],
+)
+def test_quotients_of_large_operands_tie_only_if_they_are_equal(sql: Sql, query: str, rows: list[list[int]]) -> None:
+    assert ask(sql, LARGE.format("1999999998.0, 2000000000") + query).rows == rows
+    with pytest.raises(DwError, match="beyond the 15th"):
+        ask(sql, LARGE.format("999999998.0, 999999999") + query)
+
+
+def test_query_does_not_start_again_after_it_has_sent_rows(sql: Sql) -> None:
+    rows = "select g, 3.0 + (g > 300000)::int * 1e15 q from generate_series(1, 300001) g"
+    with pytest.raises(DwError, match="compared numeric quotients have too many digits"):
+        ask(sql, f"select g from ({rows}) x where g / q > 1 / q")
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "3.98 / 3 - 7.96 / 6 = 0",
+        "1 / 3.0 + 0.00000000000000000001 > 1 / 3.0",
+        "1e40 + 1 = 1e40",
+        "1e22::text",
+        "1e-17::text",
+        "coalesce(null / 3.0, 1700000000000000001) = 1700000000000000000",
+        "count(*) from (select 1 / 3.0 union select 1700000000000000001 union select 1700000000000000002) x",
+    ],
+)
+def test_small_differences_are_not_ignored(sql: Sql, expression: str) -> None:
+    with pytest.raises(DwError, match="numeric quotient"):
+        ask(sql, f"select {expression}")
+
+
 @pytest.mark.parametrize("item", ["count(distinct n / 1e9)", "variance(n)", "min(n) < avg(n)", "max(n) - avg(n)"])
 def test_digits_that_a_double_lacks_are_not_ignored(sql: Sql, item: str) -> None:
     with pytest.raises(DwError, match="digits"):

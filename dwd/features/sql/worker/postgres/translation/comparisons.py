@@ -8,7 +8,7 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.postgres.translation.digits import HAS_MANY_DIGITS, may_have_many_digits
+from dwd.features.sql.worker.postgres.translation.digits import HAS_MANY_DIGITS, has_many_digits, may_have_many_digits
 from dwd.features.sql.worker.postgres.translation.fingerprints import fingerprint, is_false_tie
 from dwd.features.sql.worker.postgres.translation.keys import joined_rows
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
@@ -17,6 +17,8 @@ from dwd.features.sql.worker.postgres.translation.numerics import (
     failing_if,
     is_tie,
     may_be_inexact,
+    may_lose_digits,
+    needs_check,
     note_compared,
     number_failing_if,
 )
@@ -55,7 +57,7 @@ def comparison(context: Context, node: Node) -> Node | None:
         if is_exact and context.is_filter() and context.place.clause != "having" and joined_rows(context, node):
             return node | {"is_join": True}  # it stays a hash join, and its query gets a check
         return _compared(context, node, given)
-    if _has_many_digits(context, given):
+    if has_many_digits(context, given):
         if node["type"] != _EQUAL or not context.is_filter() or any(one["class"] == "CONSTANT" for one in given):
             return _compared(context, node, given)
         changed = {id(one): _with_few_digits(context, one) for one in given}  # it stays a hash join
@@ -78,13 +80,7 @@ def _needs_check(context: Context, given: Sequence[Node]) -> bool:
         return True
     if kinds.count("numeric") > 1:
         return note_compared(context, *given)
-    return any(may_be_inexact(context, one) for one in given)
-
-
-def _has_many_digits(context: Context, given: Sequence[Node]) -> bool:
-    """Returns whether a computed `numeric` is compared with an exact number that a DOUBLE may not hold."""
-    kinds = map(context.kind, given) if context.may_have_numerics else ()
-    return "numeric" in kinds and any(may_have_many_digits(context, one) for one in given)
+    return any(may_be_inexact(context, one) or may_lose_digits(context, one) for one in given)
 
 
 def _with_few_digits(context: Context, node: Node) -> Node:
@@ -104,13 +100,16 @@ def _compared(context: Context, node: Node, given: Sequence[Node], failing: _Fai
         return mapped(node, lambda one: changed.get(id(one)))
     (first, *others), tests, fingerprints = given, [], list[Node]()
     for other in others:
-        if _has_many_digits(context, (first, other)):
+        if has_many_digits(context, (first, other)):
             pair = (first, other) if context.kind(other) == "numeric" else (other, first)
             least = constant("0" if may_be_inexact(context, pair[1]) else "4e15")
             tests.append(let(lambda *each: fill(_TIES_WITH_MANY_DIGITS, *each), *pair, least))
-        if may_be_inexact(context, first) or may_be_inexact(context, other):
+        is_traced = context.kind(first) == context.kind(other) or any(
+            may_lose_digits(context, one) for one in (first, other)
+        )
+        if any((needs_check if is_traced else may_be_inexact)(context, one) for one in (first, other)):
             tests.append(is_tie(context, first, other))
-            if context.kind(first) == context.kind(other):
+            if is_traced:
                 fingerprints += (fingerprint(context, one, ungrouped=context.is_ungrouped()) for one in (first, other))
                 is_false = is_false_tie((first, other), (fingerprints[-2], fingerprints[-1]))
                 tests.append(fill("CASE WHEN $1 = $2 THEN $3 END", first, other, is_false))
@@ -159,7 +158,7 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
         one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
         node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
         coerce_operands(context, node)
-        is_checked = _needs_check(context, [one, other]) or _has_many_digits(context, [one, other])
+        is_checked = _needs_check(context, [one, other]) or has_many_digits(context, [one, other])
         return _compared(context, node, [one, other]) if is_checked else node
 
     if "THAN" not in how:

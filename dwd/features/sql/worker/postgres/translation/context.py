@@ -55,10 +55,10 @@ class Context(TypedTree):
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
         self.checks_quotients = checks_quotients
-        """Whether a single quotient gets the checks of a formula, in the place of PostgreSQL's order."""
+        """Whether compared quotients get the checks of a formula, in the place of PostgreSQL's order."""
         self.compares_quotients = self.makes_floats_of_quotients = False
-        self.compared_divisors: set[str] = set()
-        """The constant divisors of the quotients that the query sorts or matches by."""
+        self.compared_quotients: set[int] = set()
+        """The identities of the quotients that the query sorts or matches by."""
         self.hidden_items = defaultdict[int, list[Node]](list)
         """The hidden columns that each SELECT returns, by the number of its scope."""
         self.hidden_sources = defaultdict[int, set[tuple[str, str]]](set)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -39,6 +40,12 @@ def may_have_many_digits(context: Context, node: Node) -> bool:
     if text := node.get("literal", {}).get("text"):
         return len(text.replace(".", "").strip("-0")) > DIGITS_MAX
     return _digits_of_exact(context, node)[0] > DIGITS_MAX
+
+
+def has_many_digits(context: Context, given: Sequence[Node]) -> bool:
+    """Returns whether a computed `numeric` is compared with an exact number that a DOUBLE may not hold."""
+    kinds = map(context.kind, given) if context.may_have_numerics else ()
+    return "numeric" in kinds and any(may_have_many_digits(context, one) for one in given)
 
 
 def as_double(context: Context, node: Node) -> Node:

@@ -2,8 +2,8 @@
 
 PostgreSQL rounds each quotient, so 1 / 3.0 * 2 differs from 2 / 3.0 * 1 there, in a digit that a DOUBLE lacks. The
 *fingerprint* of a value is a hash of the rounded steps that led to it. Equal values with equal fingerprints have the
-same digits in PostgreSQL. Its sums are exact, so the fingerprint of a sum is the sum of those of its terms, and that of
-an exact number is zero, unless a DOUBLE cannot hold its digits.
+same digits in PostgreSQL. Its sums are exact, so the fingerprint of a sum is the sum of those of its terms. Exact terms
+count too, because a DOUBLE loses a small one in a large sum.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.features.sql.worker.postgres.translation import hidden_columns
 from dwd.features.sql.worker.postgres.translation.context import Context, branches
 from dwd.features.sql.worker.postgres.translation.digits import HAS_MANY_DIGITS, may_have_many_digits
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let, values_of_let
-from dwd.features.sql.worker.postgres.translation.quotients import has_more_decimals, operands_of
+from dwd.features.sql.worker.postgres.translation.quotients import hash_of_quotient
 from dwd.features.sql.worker.syntax.expressions import (
     STAR,
     call,
@@ -39,6 +39,8 @@ from dwd.features.sql.worker.syntax.scopes import group_keys, outline
 
 FORMULA_NODES_MAX = 10_000
 """A fingerprint repeats parts of its formula, so nested comparisons would grow exponentially."""
+_OF_MANY_DIGITS: LiteralString = "1e24::DOUBLE"
+"""An exact number with many digits can become a short DOUBLE, so it has a larger fingerprint than other values."""
 _STATISTIC = re.compile(r"f?sum|f?avg|variance|stddev|(var|stddev)_(pop|samp)")
 _ROUNDS = re.compile(r"/|sqrt|ln|log|exp|pow(er)?|\^|f?avg|var\w+|stddev\w*")
 _FROM_ANOTHER_ROW = frozenset({"lag", "lead", "first_value", "last_value"})
@@ -67,7 +69,8 @@ def fingerprint_at(at: int) -> Node:
 
 def is_false_tie(values: tuple[Node, Node], fingerprints: tuple[Node, Node]) -> Node:
     """Returns whether two values are equal here, and may differ in PostgreSQL."""
-    sql: LiteralString = f"CASE WHEN $1 = $2 AND ($3 = $4) IS NOT TRUE THEN NOT {IS_SHORT} END"
+    sql: LiteralString = f"""CASE WHEN $1 = $2 AND ($3 = $4) IS NOT TRUE
+        THEN NOT {IS_SHORT} OR greatest(abs($3), abs($4))::DOUBLE > {_OF_MANY_DIGITS} END"""
     return let(lambda *each: fill(sql, *each), *(cast(one, "DOUBLE") for one in values), *fingerprints)
 
 
@@ -94,19 +97,20 @@ class _Tracer:
         return self._of_rows(node) if is_of_rows else self._of_call(node)
 
     def _of_exact(self, node: Node) -> Node:
-        if not may_have_many_digits(self.context, node):
+        if self.context.kind(node) not in {"int", "decimal", "numeric"}:
             return fill("0::HUGEINT")
-        return let(
-            lambda one: fill(f"CASE WHEN {HAS_MANY_DIGITS} THEN hash($1) ELSE 0 END::HUGEINT", one), copied(node)
-        )
+        sql: LiteralString = "hash(abs($1::DOUBLE))::HUGEINT"
+        if may_have_many_digits(self.context, node):
+            sql = f"CASE WHEN {HAS_MANY_DIGITS} THEN hash(ltrim($1::VARCHAR, '-'))::HUGEINT << 30 ELSE {sql} END"
+        return let(lambda one: fill(f"sign($1) * {sql}", one), copied(node))
 
     def _of_call(self, node: Node) -> Node:
         name, terms = _operation(node), _terms(node)
         if name in {"+", "-"}:
             return call(name, *map(self.of, terms)) | {"is_operator": True}
-        values = operands_of(node) if "scale" in node else [cast(copied(one), "DOUBLE") for one in terms]
-        if "scale" in node or (name == "/" and not any(_is_rounded(self.context, one) for one in terms)):
-            return let(_of_quotient, copied(node), *values, *map(self.of, terms[:1]))
+        if "scale" in node:
+            return hash_of_quotient(node)
+        values = [cast(copied(one), "DOUBLE") for one in terms]
         if name == "abs":
             return fill("sign($1) * $2", *values, self.of(*terms))
         parts = *values, *map(self.of, terms)
@@ -155,11 +159,6 @@ def _of_extreme(result: Node, *parts: Node) -> Node:
     return _if_equal(call("least", *taken), call("greatest", *taken))
 
 
-def _of_quotient(value: Node, dividend: Node, divisor: Node, of_dividend: Node) -> Node:
-    parts = call("abs", value), has_more_decimals(dividend, divisor), of_dividend
-    return fill("sign($1) * $2", value, _hash("/", *parts))
-
-
 def _of_product(name: str, left: Node, right: Node, *fingerprints: Node) -> Node:
     """Keeps the sign outside of the hash, so that abs() of opposite values ties."""
     parts = (fill("sign($1) * $2", *pair) for pair in zip((left, right), fingerprints, strict=True))
@@ -205,7 +204,12 @@ def _operation(node: Node) -> str:
 
 def _terms(node: Node) -> list[Node]:
     node = _call_in(node)
-    given = branches(node) or values_of_let(node) or arguments(node) or list(operands(node))
+    given = (
+        branches(node)
+        or values_of_let(node)[: 2 if "formula" in node else None]
+        or arguments(node)
+        or list(operands(node))
+    )
     return list(map(_unconverted, given))
 
 

@@ -5,7 +5,7 @@ A *check* is a query that reads the rows a second time, sorts them by the key an
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count, zip_longest
 from typing import LiteralString
@@ -14,6 +14,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.worker.postgres.translation.digits import has_many_digits
 from dwd.features.sql.worker.postgres.translation.fingerprints import (
     fingerprint,
     fingerprint_at,
@@ -22,11 +23,13 @@ from dwd.features.sql.worker.postgres.translation.fingerprints import (
 )
 from dwd.features.sql.worker.postgres.translation.hidden_columns import name_at, table_of
 from dwd.features.sql.worker.postgres.translation.numerics import (
+    are_adjacent,
     are_too_close,
     bucket_of,
     failing_if,
     is_order_unknown,
     may_be_inexact,
+    needs_check,
     note_compared,
 )
 from dwd.features.sql.worker.syntax.expressions import STAR, call, column, connected, copied, fill, operands, select
@@ -42,6 +45,7 @@ from dwd.features.sql.worker.syntax.scopes import (
 
 _Traced = tuple[Node, Node]
 """A value and its fingerprint."""
+_AreClose = Callable[[Node, Node], Node]
 
 
 def checks_of(context: Context) -> list[tuple[Node, Node]]:
@@ -69,27 +73,32 @@ def checked_subquery(context: Context, node: Node) -> Node | None:
             table = _table(with_fingerprints(context, query, [at]), len(values))
             own = fingerprint(context, one, ungrouped=context.is_ungrouped())
             may_aggregate = one["class"] != "COLUMN_REF" and not context.is_ungrouped()
-            tests.append((_near_any_in_list if may_aggregate else _near_any)((one, own), _traced(at), table))
+            near = _near_any_in_list if may_aggregate else _near_any
+            tests.append(near((one, own), _traced(at), table, _closeness(context, [one, *items])))
     return failing_if(copied(connected("OR", *tests)), node) if tests else None
 
 
-def _near_any(value: _Traced, key: _Traced, table: Node) -> Node:
+def _near_any(value: _Traced, key: _Traced, table: Node, are_close: _AreClose) -> Node:
     buckets = call("unnest", call("list_value", bucket_of(key[0], -1), bucket_of(key[0], 1)))
     rows = _table(select(*key, buckets, from_table=table, modifiers=[{"type": "DISTINCT_MODIFIER"}]), 3)
-    tests = fill("$1 = $2", bucket_of(value[0]), _key(2)), _are_unclear(value, (_key(0), _key(1)))
+    tests = fill("$1 = $2", bucket_of(value[0]), _key(2)), _are_unclear(value, (_key(0), _key(1)), are_close)
     return _exists(select(STAR, from_table=rows, where_clause=connected("AND", *tests)))
 
 
-def _near_any_in_list(value: _Traced, key: _Traced, table: Node) -> Node:
+def _near_any_in_list(value: _Traced, key: _Traced, table: Node, are_close: _AreClose) -> Node:
     """Compares all pairs. The value stays outside of the subquery, to which count(*) or a window would belong."""
     keys = fill("(SELECT 1)") | {"subquery": {"node": select(fill("list(DISTINCT ($1, $2))", *key), from_table=table)}}
     sql: LiteralString = """list_transform([row($1, $2, $3)], lambda "#all":
         list_bool_or(list_transform("#all"[3], lambda "#other": $4)))[1]"""
-    test = _are_unclear((fill('"#all"[1]'), fill('"#all"[2]')), (fill('"#other"[1]'), fill('"#other"[2]')))
+    test = _are_unclear((fill('"#all"[1]'), fill('"#all"[2]')), (fill('"#other"[1]'), fill('"#other"[2]')), are_close)
     return fill(sql, *value, keys, test)
 
 
-def _are_unclear(one: _Traced, other: _Traced, are_close: Callable[..., Node] = are_too_close) -> Node:
+def _closeness(context: Context, items: Sequence[Node], of_formulas: _AreClose = are_too_close) -> _AreClose:
+    return of_formulas if any(not has_star(one) and may_be_inexact(context, one) for one in items) else are_adjacent
+
+
+def _are_unclear(one: _Traced, other: _Traced, are_close: _AreClose) -> Node:
     return connected("OR", are_close(one[0], other[0]), is_false_tie((one[0], other[0]), (one[1], other[1])))
 
 
@@ -112,7 +121,7 @@ def _values(context: Context, use: Node, table: Node) -> Node:
 
 def _has_constant(context: Context, uses: Sequence[Node]) -> bool:
     """DuckDB would find a join on a constant formula empty while planning, and drop the check."""
-    formulas = (context.scopes.definition(one) for one in uses if may_be_inexact(context, one))
+    formulas = (context.scopes.definition(one) for one in uses if needs_check(context, one))
     return not all(any("scope" in part for part in nodes(one)) for one in formulas)
 
 
@@ -167,19 +176,27 @@ def _of_order(
     partitions = [one for one in partitions if _is_key(one)]
     orders = [one for one in orders if _is_key(one["expression"])]
     keys = [*partitions, *(one["expression"] for one in orders)]
-    if inexact := [at for at, one in enumerate(orders) if note_compared(context, one["expression"])]:
+    if inexact := _inexact_orders(context, [[one["expression"]] for one in orders]):
         by_place = [one | {"expression": _key(at)} for at, one in enumerate(orders, len(partitions))]
         table = _with_keys(context, query, keys)
         yield _order_check(table, list(map(_key, range(len(partitions)))), by_place, inexact, limit or {})
 
 
-def _order_check(table: Node, partitions: list[Node], orders: list[Node], inexact: Sequence[int], limit: Node) -> Node:
-    """Takes the places of the inexact keys among the orders. Compares only rows that tie in the earlier keys."""
+def _inexact_orders(context: Context, columns: Sequence[Sequence[Node]]) -> dict[int, _AreClose]:
+    """Takes the expressions that give each sort key. Returns the test for each place that needs one."""
+    inexact = (at for at, items in enumerate(columns) if _is_inexact(context, *items))
+    return {at: _closeness(context, columns[at], is_order_unknown) for at in inexact}
+
+
+def _order_check(
+    table: Node, partitions: list[Node], orders: list[Node], inexact: Mapping[int, _AreClose], limit: Node
+) -> Node:
+    """Compares only rows that tie in the earlier keys."""
     tests = []
-    for at in inexact:
+    for at, are_close in inexact.items():
         so_far = orders[: at + 1]
         *earlier, key = partitions + [one["expression"] for one in so_far]
-        test = _are_unclear(_traced(key["place"]), _following(key["place"], earlier, so_far[-1:]), is_order_unknown)
+        test = _are_unclear(_traced(key["place"]), _following(key["place"], earlier, so_far[-1:]), are_close)
         if "limit" in limit:
             sql: LiteralString = "$1 AND ($2 - coalesce($3::BIGINT, 0) > $4::BIGINT) IS NOT TRUE"
             rank = fill("rank() OVER ()") | {"orders": so_far}
@@ -212,7 +229,7 @@ def _is_key(node: Node) -> bool:
 
 def _with_keys(context: Context, query: Node, keys: Sequence[Node]) -> Node:
     ungrouped = "is_by_values" in query
-    inexact = {at: one for at, one in enumerate(keys) if may_be_inexact(context, one)}
+    inexact = {at: one for at, one in enumerate(keys) if needs_check(context, one)}
     found = {name_at(at): fingerprint(context, one, ungrouped=ungrouped) for at, one in inexact.items()}
     named = (one | {"alias": name} for name, one in [*zip(map(_name, count()), keys, strict=False), *found.items()])
     query = _by_values(query, list(found.values())) if ungrouped else query
@@ -255,7 +272,7 @@ def _of_set_operation(context: Context, query: Node) -> Iterator[Node]:
     places = {id(items[0]): at for at, items in enumerate(columns)}
     keys = _resolved(first_select(query), sort_keys(query))
     pairs = [(one, places[id(key)]) for one, key in zip(_orders(query), keys, strict=True) if id(key) in places]
-    if inexact := [at for at, (_, place) in enumerate(pairs) if _is_inexact(context, *columns[place])]:
+    if inexact := _inexact_orders(context, [columns[place] for _, place in pairs]):
         yield (
             _order_check(rows, [], [one | {"expression": _key(at)} for one, at in pairs], inexact, _limit(query))
             | only_keys
@@ -277,7 +294,9 @@ def _columns(query: Node) -> list[list[Node]]:
 
 
 def _is_inexact(context: Context, *items: Node) -> bool:
-    return note_compared(context, *(one for one in items if not has_star(one)))
+    """Takes the expressions that give one key."""
+    known = [one for one in items if not has_star(one)]
+    return note_compared(context, *known) or has_many_digits(context, known)
 
 
 def _check(context: Context, table: Node, columns: Sequence[Sequence[Node]]) -> Node:
@@ -286,7 +305,9 @@ def _check(context: Context, table: Node, columns: Sequence[Sequence[Node]]) -> 
     kinds = ({context.kind(one) for one in items} for items in columns)
     exact = [_key(at) for at, found in enumerate(kinds) if found.isdisjoint({"numeric", "float"})]
     orders = {at: fill("rank() OVER (ORDER BY $1)", _key(at))["orders"] for at in inexact}
-    tests = (_are_unclear(_traced(at), _following(at, exact, orders[at])) for at in inexact)
+    tests = (
+        _are_unclear(_traced(at), _following(at, exact, orders[at]), _closeness(context, columns[at])) for at in inexact
+    )
     return select(STAR, from_table=table, qualify=failing_if(connected("OR", *tests), fill("false")))
 
 

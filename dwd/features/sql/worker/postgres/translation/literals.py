@@ -28,17 +28,19 @@ _BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
 _STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 _EXACT_WITH_EXPONENT = re.compile(r"\d{1,22}|.{1,18}")
-"""Longer numbers stay floats, because their products would overflow a DECIMAL."""
+"""Longer numbers are held as DOUBLEs, because their products would overflow a DECIMAL."""
 
 
 def literal(context: Context, node: Node) -> Node | None:
-    """A number with an exponent is a `numeric`, and E'...' has escapes for Unicode."""
-    if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()):
+    """A number is a `numeric` also with an exponent or many digits, and E'...' has escapes for Unicode."""
+    if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()) or len(number.strip("-")) > DIGITS_MAX + 1:
         if NUMBER.fullmatch(number) and _EXACT_WITH_EXPONENT.fullmatch(f"{Decimal(number):f}"):
             return read(context, number, "DECIMAL(38,0)", node)
         if abs(float(number)) in {0, float("inf")} and float(number.partition("e")[0]):
             raise Failure.OUT_OF_RANGE.error("a number is out of range", hint="use an exponent from -307 to 307")
-    elif context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
+        context.may_have_numerics = True
+        return as_kind("numeric", node)
+    if context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
         try:
             text = _STRING_ESCAPE.sub(_unescaped, written[2:-1])
             return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))

@@ -13,7 +13,14 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context
-from dwd.features.sql.worker.postgres.translation.digits import IS_NEARLY_SHORT, PLACES, as_double, is_product_short
+from dwd.features.sql.worker.postgres.translation.digits import (
+    IS_NEARLY_SHORT,
+    PLACES,
+    as_double,
+    is_product_short,
+    may_have_many_digits,
+)
+from dwd.features.sql.worker.postgres.translation.fingerprints import fingerprint
 from dwd.features.sql.worker.postgres.translation.precision import (
     IS_SHORT,
     choices,
@@ -32,9 +39,10 @@ TOO_MANY_DIGITS: LiteralString = (
     "'#range: a numeric quotient, average or power has only 15 digits; round to fewer, or cast it to float8'"
 )
 _NEAREST: LiteralString = "round($1, 13 - floor(log10($2))::INT)"
-_IS_FAR: LiteralString = f"""CASE WHEN $2 NOT BETWEEN 1e-9::DOUBLE AND 1e36::DOUBLE THEN $1
-    WHEN abs($1 - {_NEAREST}) > $2 * 1e-15::DOUBLE THEN $1"""
-_CORRECTED: LiteralString = f"""{_IS_FAR} WHEN $3 THEN {_NEAREST} + 0
+_IS_EXTREME: LiteralString = "$2 NOT BETWEEN 1e-9::DOUBLE AND 1e36::DOUBLE"
+_IS_FAR: LiteralString = f"abs($1 - {_NEAREST}) > $2 * 1e-15::DOUBLE"
+_CORRECTED: LiteralString = f"""CASE WHEN {_IS_EXTREME} THEN $1 * (1 + ({IS_SHORT})::INT / 4503599627370496)
+    WHEN {_IS_FAR} THEN $1 WHEN $3 THEN {_NEAREST} + 0
     ELSE {_NEAREST} * (1 + 1 / 4503599627370496) + 1e-200::DOUBLE END"""
 """Takes a result, its size, and whether all terms were exact. 1e-200 is the step away from zero."""
 _KNOWN_DIGITS: LiteralString = f"""CASE WHEN $2 <= abs($1) * 100 THEN $1
@@ -87,41 +95,58 @@ def _origins(context: Context, node: Node) -> Iterator[Node]:
     """Yields the expressions that compute a `numeric`, from behind columns, CASE, min() and the like."""
     if context.may_have_numerics and context.kind(node) == "numeric":
         for origin in (context.scopes.definition(one) for one in (node, *context.scopes.united(node))):
-            if choices(origin):
-                yield from (each for one in choices(origin) for each in _origins(context, one))
-            elif context.kind(origin) == "numeric":
-                yield origin
+            for one in choices(origin) or [origin]:
+                if one is not origin and context.kind(one) == "numeric":
+                    yield from _origins(context, one)
+                elif context.kind(one) == "numeric" or may_have_many_digits(context, one):
+                    yield one
 
 
 def may_be_inexact(context: Context, node: Node) -> bool:
     """A single quotient or average of exact numbers is the nearest DOUBLE, which compares and rounds rightly."""
-    return any(context.checks_quotients or function_name(one) not in {"/", "avg"} for one in _origins(context, node))
+    origins = (one for one in _origins(context, node) if context.kind(one) == "numeric")
+    return any(one["class"] != "CONSTANT" and function_name(one) not in {"/", "avg"} for one in origins)
+
+
+def may_lose_digits(context: Context, node: Node) -> bool:
+    """Returns whether a `numeric` may be an exact number with many digits, as in coalesce(a / b, nanoseconds)."""
+    return any(context.kind(one) != "numeric" for one in _origins(context, node))
+
+
+def needs_check(context: Context, node: Node) -> bool:
+    """Returns whether two values of the expression can be too close to be told apart."""
+    is_checked = context.checks_quotients and any(_origins(context, node))
+    return is_checked or may_be_inexact(context, node) or may_lose_digits(context, node)
 
 
 def note_compared(context: Context, *compared: Node) -> bool:
     """Notes that the query sorts or matches by these values, and returns whether that needs a check."""
     context.compares_quotients |= context.may_have_numerics and "numeric" in map(context.kind, compared)
     origins = (each for one in compared for each in _origins(context, one))
-    context.compared_divisors.update(one["constant_divisor"] for one in origins if "constant_divisor" in one)
-    return any(may_be_inexact(context, one) for one in compared)
+    context.compared_quotients.update(one["identity"] for one in origins if "identity" in one)
+    return any(needs_check(context, one) for one in compared)
 
 
 def computed(context: Context, name: str, *given: Node) -> Node:
     """Returns the result of an operator or a function of one or two numbers, without the rounding error."""
     may_cancel = name in {"+", "-", "%", "pow", "ln", "exp"} or any(may_be_marked(context, one) for one in given)
+    are_equal = []
+    if name == "-" and all(context.kind(one) == "numeric" and not may_be_inexact(context, one) for one in given):
+        are_equal = [fill("$1 = $2", *(fingerprint(context, one, ungrouped=context.is_ungrouped()) for one in given))]
 
-    def result(*terms: Node) -> Node:
+    def result(*variables: Node) -> Node:
+        terms = variables[: len(given)]
         value = call(name, *terms) | {"is_operator": not name.isalpha()}
         is_exact = _is_exact(name, value, terms)
-        if may_cancel and not any(may_be_inexact(context, one) for one in given):  # a quotient minus an equal one
-            is_exact = fill("$1 = 0 AND abs($2) < 1e13::DOUBLE OR $3", value, terms[0], is_exact)
+        if are_equal:
+            is_exact = fill("$1 = 0 AND $2 OR $3", value, variables[-1], is_exact)
         if not may_cancel:
             return fill(_CORRECTED, value, call("abs", value), is_exact)
         sizes = [size_from(context, *pair) for pair in zip(given, terms, strict=True)]
         slow = let(corrected, value, fill(_SIZES[name], value, terms[0], sizes[0], terms[-1], sizes[-1]), is_exact)
         return fill(_QUICK[name], *terms, value, slow) if name in _QUICK else slow
 
-    formula = as_numeric(let(result, *(as_double(context, one) for one in given))) | {"formula": name}
+    formula = as_numeric(let(result, *(as_double(context, one) for one in given), *are_equal)) | {"formula": name}
     return formula | {"is_marked": True} if may_cancel else formula
 
 
@@ -169,6 +194,12 @@ def number_failing_if(is_undecided: Node, value: Node) -> Node:
     return as_numeric(fill(f"CASE WHEN $1 THEN {_UNDECIDED}::DOUBLE ELSE $2 END", is_undecided, value))
 
 
+def are_adjacent(*pair: Node) -> Node:
+    """Takes two single quotients. Returns whether they differ by no more than their rounding errors."""
+    sql: LiteralString = "CASE WHEN $1 <> $2 AND abs($1 - $2) < abs($1) * 1e-15::DOUBLE THEN $3 END"
+    return let(lambda *values: fill(sql, *values, _are_long(values)), *(cast(one, "DOUBLE") for one in pair))
+
+
 def are_too_close(*pair: Node) -> Node:
     """Takes two values of any origin. Returns whether they differ here and may be equal in PostgreSQL."""
     return let(
@@ -199,6 +230,8 @@ def is_tie(context: Context, *pair: Node) -> Node:
     def test(*values: Node) -> Node:
         return _are_close(values, [_error(context, *each) for each in zip(pair, values, strict=True)])
 
+    if not any(may_be_inexact(context, one) for one in pair):
+        return are_adjacent(*pair)
     return let(test, *(cast(one, "DOUBLE") for one in pair))
 
 
@@ -222,7 +255,8 @@ def known_digits(context: Context, origin: Node, value: Node) -> Node:
     """Does the same for a value that comes from `origin`."""
 
     def known(variable: Node, size: Node) -> Node:
-        return fill(_KNOWN_DIGITS, fill(f"{_IS_FAR} ELSE {_NEAREST} END", variable, size), size)
+        sql: LiteralString = f"CASE WHEN {_IS_EXTREME} THEN $1 WHEN {_IS_FAR} THEN $1 ELSE {_NEAREST} END"
+        return fill(_KNOWN_DIGITS, fill(sql, variable, size), size)
 
     return as_numeric(let(lambda one: let(known, one, size_from(context, origin, one)), value))
 

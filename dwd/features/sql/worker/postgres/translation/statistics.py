@@ -94,8 +94,8 @@ def _size_and_exactness(context: Context, of_sizes: str, value: Node) -> tuple[N
 
 def _corrected(value: Node, size: Node, are_short: Node) -> Node:
     """Beyond 1e12, the decimals of short terms can be lost in their sum."""
-    sql: LiteralString = f"$1 = 0 AND $3 < 1e13::DOUBLE OR $2 AND (abs($1) < 1e12::DOUBLE OR {IS_NEARLY_SHORT})"
-    return corrected(value, size, fill(sql, value, are_short, size))
+    sql: LiteralString = f"$2 AND (abs($1) < 1e12::DOUBLE OR {IS_NEARLY_SHORT})"
+    return corrected(value, size, fill(sql, value, are_short))
 
 
 def _copy(value: Node) -> Node:

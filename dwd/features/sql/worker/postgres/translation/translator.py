@@ -66,10 +66,13 @@ for _signature in _RULES:
         _SIGNATURES[_name].append(_signature)
 
 
-def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
+def translated(
+    connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position, *, checks_quotients: bool = False
+) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
-    context = _with_rules(Context(connection, checked, checks_quotients=False), checked, position)
-    if context.compares_quotients and context.makes_floats_of_quotients:  # a float must not inherit their order
+    context = _with_rules(Context(connection, checked, checks_quotients=checks_quotients), checked, position)
+    # A float must not inherit the order of quotients.
+    if context.compares_quotients and context.makes_floats_of_quotients and not checks_quotients:
         context = _with_rules(Context(connection, checked, checks_quotients=True), checked, position)
     context.tree = with_hidden_columns(context)
     context.tree = without_overflow(context.tree)
