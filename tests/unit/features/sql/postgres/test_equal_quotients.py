@@ -81,6 +81,7 @@ LARGE = "with x(id, p, q) as (values (1, 999999999.0, 1000000000), (2, {})), y a
         ("select id from x order by p / q, id", [[1], [2]]),
         ("select count(*) from (select distinct * from y) z", [[1]]),
         ("select min(v) = max(v) from y", [[True]]),
+        ("select try(p / q > 1 / q) from x order by p / q", [[True], [True]]),
         ("select count(*) from y a, y b where a.v - b.v = 0", [[4]]),
     ],
 )

@@ -56,7 +56,7 @@ class Context(TypedTree):
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
         self.checks_quotients = checks_quotients
         """Whether compared quotients get the checks of a formula, in the place of PostgreSQL's order."""
-        self.compares_quotients = self.makes_floats_of_quotients = False
+        self.compares_quotients = self.makes_floats_of_quotients = self.hides_errors = False
         self.compared_quotients: set[int] = set()
         """The identities of the quotients that the query sorts or matches by."""
         self.hidden_items = defaultdict[int, list[Node]](list)

@@ -71,8 +71,12 @@ def translated(
 ) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
     context = _with_rules(Context(connection, checked, checks_quotients=checks_quotients), checked, position)
-    # A float must not inherit the order of quotients.
-    if context.compares_quotients and context.makes_floats_of_quotients and not checks_quotients:
+    # A float must not inherit the order of quotients, and TRY would hide that their operands are large.
+    if (
+        context.compares_quotients
+        and (context.makes_floats_of_quotients or context.hides_errors)
+        and not checks_quotients
+    ):
         context = _with_rules(Context(connection, checked, checks_quotients=True), checked, position)
     context.tree = with_hidden_columns(context)
     context.tree = without_overflow(context.tree)
@@ -147,8 +151,9 @@ def _call(context: Context, node: Node) -> Node | None:
     return None
 
 
-def _try(_: Context, node: Node) -> Node:
+def _try(context: Context, node: Node) -> Node:
     """DuckDB allows no call of error() inside TRY."""
+    context.hides_errors = True
     return mapped(node, lambda one: constant(None) if one.get("function_name") == "error" else None)
 
 
