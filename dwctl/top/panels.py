@@ -152,7 +152,7 @@ def _nodes(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iterator[Row]:
             *(Cell(node.name or node.id, "bold"), _node_state(node), Cell(node.zone or "-")),
             *_flow(rates.nodes.get(node.id)),
             cells.share(rates.cores.get(node.id)),
-            cells.size(node.memory_bytes if up else None),
+            cells.size(node.memory_bytes + node.child_memory_bytes if up else None),
             cells.seconds(node.loop_lag_seconds if up else None, slow=SLOW_LOOP_SECONDS),
             cells.seconds(node.sync_seconds or None, slow=SLOW_SYNC_SECONDS),
             cells.count(behind.get(node.id)),

@@ -12,7 +12,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
 
 HISTORY_MAX = 120
 
@@ -90,7 +90,7 @@ class Rates:
             history.append(self.nodes[node].requests if node in self.nodes else 0.0)
         used = {node.id: node for node in last.status.nodes if node.HasField("cpu_seconds")}
         self.cores = {
-            node.id: max(0.0, node.cpu_seconds - old.cpu_seconds) / (node.uptime_seconds - old.uptime_seconds)
+            node.id: _cpu_seconds_between(old, node) / (node.uptime_seconds - old.uptime_seconds)
             for node in now.status.nodes
             if (old := used.get(node.id)) is not None and node.uptime_seconds > old.uptime_seconds
         }
@@ -135,6 +135,11 @@ class Rates:
 
 def _rate(new: int, old: int, seconds: float) -> float:
     return max(0, new - old) / seconds
+
+
+def _cpu_seconds_between(old: admin_pb2.NodeInfo, new: admin_pb2.NodeInfo) -> float:
+    """The time of the child processes falls when one of them is replaced."""
+    return max(0.0, new.cpu_seconds - old.cpu_seconds) + max(0.0, new.child_cpu_seconds - old.child_cpu_seconds)
 
 
 def _sum(flows: Iterable[Flow]) -> Flow:

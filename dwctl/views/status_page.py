@@ -215,7 +215,7 @@ def _nodes(found: admin_pb2.ClusterStatusReply) -> Table:
     rows = []
     for node in sorted(found.nodes, key=lambda n: natural(n.name)):
         here = node.state == "up"
-        memory = format_bytes(node.memory_bytes) if here else "-"
+        memory = format_bytes(node.memory_bytes + node.child_memory_bytes) if here else "-"
         lag = f"{node.loop_lag_seconds * 1000:.0f} ms" if here else "-"
         clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if here else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"

@@ -40,6 +40,7 @@ def installation_of(node_context: NodeContext) -> Installation:
         loopback=settings.advertise.is_loopback,
         descriptors_needed=node_context.descriptors.needed,
         gateway_workers=settings.gateway.workers,
+        device_processes=len(settings.devices) if settings.blocks.device_processes else 0,
         fallbacks=process_fallbacks,
     )
 

@@ -70,6 +70,15 @@ def anonymous_bytes(process: int) -> int:
     return (int(resident) - int(shared)) * mmap.PAGESIZE
 
 
+def cpu_seconds(process: int) -> float:
+    """Returns the user and system time of a process, or 0 once it is gone."""
+    try:
+        ticks = Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()[11:13]
+    except OSError:
+        return 0.0
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+
 def is_zombie(process: int) -> bool:
     """Returns whether the main thread of a process has exited. It cannot be waited for until all its threads have."""
     try:

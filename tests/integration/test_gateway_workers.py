@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import ssl
+import tarfile
 from collections import Counter
 from contextlib import closing
 from pathlib import Path
@@ -157,6 +158,34 @@ def test_node_serves_on_when_its_worker_is_killed_wedged_or_upgraded(node: Node,
         assert statuses(node, target) == {200: 20}
         until("all are counted", lambda: metric(node, "dwd_gateway_requests_total", "GetObject") == 80)
         assert daemon.end() == 0
+
+
+ALWAYS_OVERLOADED = {
+    "meta/freshness.py": "Freshness.is_starved = lambda *_: True",
+    "api/s3/overload.py": """import structlog
+_applies = OverloadQueue.applies
+OverloadQueue.applies = lambda self, _: _applies(self, 99) and structlog.get_logger("dwd").warning("would queue")""",
+}
+
+
+def test_worker_learns_of_overload_and_its_log_is_in_the_support_bundle(node: Node, tmp_path: Path) -> None:
+    node.source = tmp_path / "tree"
+    shutil.copytree(Path(dwd.__file__).parent, node.source / "dwd")
+    for name, code in ALWAYS_OVERLOADED.items():
+        with (node.source / "dwd" / name).open("a") as module:
+            print(code, file=module)
+    node.configure("[gateway]\nworkers = 1\n")
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        assert statuses(node, signed(stocked(node))) == {200: 20}
+        until("the worker has reported", lambda: metric(node, "dwd_gateway_requests_total", "GetObject") == 20)
+        node.dwctl("debug", "bundle", str(tmp_path / "bundle.tar.gz")).good()
+        (status,) = node.dwctl("node", "list").good().json["nodes"]
+    with tarfile.open(tmp_path / "bundle.tar.gz") as bundle:
+        lines = [line for one in bundle if one.isfile() for line in bundle.extractfile(one)]
+    assert any(b"would queue" in line and b'"gateway_worker":' in line for line in lines)
+    assert status["child_memory_bytes"] > 10**7
+    assert 0 < status["child_cpu_seconds"] < status["uptime_seconds"] * os.cpu_count()
 
 
 def test_worker_is_replaced_when_it_holds_too_much_memory(node: Node) -> None:

@@ -50,7 +50,7 @@ def list_(client: Client, sink: Output) -> None:
             n.zone or "-",
             n.grpc,
             n.s3,
-            format_bytes(n.memory_bytes) if n.memory_bytes else "-",
+            format_bytes(n.memory_bytes + n.child_memory_bytes) if n.memory_bytes else "-",
             format_duration(n.uptime_seconds) if n.uptime_seconds else "-",
             n.version or "-",
         )
@@ -124,7 +124,7 @@ def _lines(
         ("admin", node.admin),
         ("version", node.version),
         ("uptime", format_duration(node.uptime_seconds) if node.uptime_seconds else ""),
-        ("memory", format_bytes(node.memory_bytes) if node.memory_bytes else ""),
+        ("memory", format_bytes(node.memory_bytes + node.child_memory_bytes) if node.memory_bytes else ""),
         ("clock", f"{node.clock_offset_seconds:+.3f} s, so it does not lead any group" if node.clock_off else ""),
         ("log disk", "slow, so it transfers leadership to other nodes" if node.disk_slow else ""),
         ("groups", f"{len(groups)}, leads {', '.join(led[:GROUPS_NAMED_MAX]) if led else 'none'}"),

@@ -34,7 +34,9 @@ class GatewayWorker:
 class ChildProcesses:
     """Sums up the gateway workers and device processes of a daemon."""
 
+    memory_bytes: int = 0
     largest_bytes: int = 0
+    cpu_seconds: float = 0.0
     last_failure: str = ""
     failed_at: float = 0.0
     """On the monotonic clock."""

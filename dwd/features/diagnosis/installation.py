@@ -99,6 +99,7 @@ class Examiner:
             process=process,
             descriptors_needed=own.descriptors_needed,
             gateway_workers=own.gateway_workers,
+            device_processes=own.device_processes,
             loopback=own.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),

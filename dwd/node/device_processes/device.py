@@ -28,7 +28,7 @@ from dwd.node.processes.calls import Handlers, IpcClient, answer_calls, log_defe
 from dwd.node.processes.child import ChildProcess, socket_pair, spawn
 from dwd.node.processes.methods import invoke
 from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
-from dwd.runtime.observability import increments, metrics
+from dwd.runtime.observability import increments, metrics, recent_lines
 from dwd.runtime.observability.increments import IncrementMerger
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
@@ -69,6 +69,7 @@ class _Child(ChildProcess):
     async def heartbeat(self) -> None:
         report = await invoke(self.line, DeviceServer.heartbeat, self._device.setup.pace())
         self.metrics.absorb(report.metrics)
+        recent_lines.absorb(report.log)
         self.leaving = report.leaving
         self._device.note(self, report.status)
         self._device.setup.on_report(self._device, report)

@@ -12,6 +12,7 @@ from dwd.blocks.devices.marker import Marker
 from dwd.net.pki.credentials import Credential
 from dwd.node.interpreter import ProcessOptions
 from dwd.runtime.observability.increments import Increments
+from dwd.runtime.observability.recent_lines import NewLines
 
 STREAM_BYTES_MAX = 65_536
 """The size of a `NewStream` as JSON."""
@@ -67,6 +68,7 @@ class Report:
 
     status: Status
     metrics: Increments
+    log: NewLines
     findings: list[BadFragment]
     has_new_purge: bool
     leaving: bool

@@ -18,6 +18,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Status
 from dwd.node.processes.calls import CALL_SECONDS, IpcClient
 from dwd.node.processes.methods import invoke
+from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.increments import IncrementTracker
 from dwd.runtime.processes import exit_without_memory
 from dwd.runtime.worker import Progress
@@ -54,6 +55,7 @@ class DeviceServer:
         return Report(
             status=self._status(),
             metrics=metrics,
+            log=recent_lines.take(),
             findings=findings,
             has_new_purge=has_new_purge,
             leaving=self.leaving,

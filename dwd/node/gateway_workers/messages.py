@@ -25,6 +25,7 @@ from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.config.settings import Settings
 from dwd.objects.access.facts import RequestFacts
 from dwd.runtime.observability.increments import Increments
+from dwd.runtime.observability.recent_lines import NewLines
 
 ROUND = struct.Struct(">QQ")
 """The answer to READ_ROUND: the index to read at, and the number of the live database."""
@@ -80,6 +81,7 @@ class WorkerReport(_Message):
     """The reply to a heartbeat, with everything that the worker has collected since the last one."""
 
     metrics: Increments
+    log: NewLines
     reports: list[Report]
     leftovers: list[tuple[DeviceId, BlockId, int]]
     log_lines: list[tuple[str, bytes]]

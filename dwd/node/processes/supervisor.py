@@ -21,7 +21,7 @@ from dwd.base.units import format_bytes
 from dwd.node.processes.child import ChildProcess
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.processes import resident_bytes
+from dwd.runtime.processes import cpu_seconds, resident_bytes
 from dwd.runtime.tasks import Tasks
 
 HEARTBEAT_SECONDS = 1.0
@@ -191,8 +191,11 @@ class WorkerProcess:
 
 def child_processes() -> ChildProcesses:
     failed_at, failure = max((one.last_failure for one in _supervised), default=(0.0, ""))
+    children = [one.status() for one in _supervised]
     return ChildProcesses(
-        largest_bytes=max((one.status().resident_bytes for one in _supervised), default=0),
+        memory_bytes=sum(one.resident_bytes for one in children),
+        largest_bytes=max((one.resident_bytes for one in children), default=0),
+        cpu_seconds=sum(cpu_seconds(one.pid) for one in children),
         last_failure=failure,
         failed_at=failed_at,
     )

@@ -20,5 +20,6 @@ class Installation:
     loopback: bool
     descriptors_needed: int
     gateway_workers: int
+    device_processes: int = 0
     fallbacks: Callable[[], tuple[str, ...]] = tuple
     """Returns the fallbacks of this process. It may block."""

@@ -1,7 +1,7 @@
 """The newest lines of this process's log, kept in memory for support bundles.
 
 A daemon logs to standard error and cannot read that back. Warnings are kept apart, so that a flood of requests does
-not push them out.
+not push them out. Gateway workers and device processes send theirs to the daemon with each heartbeat.
 """
 
 from __future__ import annotations
@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections import deque
 from threading import Lock
 
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 
 LINE_BYTES_MAX = 32 * KIB
+SENT_BYTES_MAX = 64 * KIB
 TOO_LONG = b'{"event":"a line was too long to be kept"}'
 
 
@@ -30,14 +32,43 @@ class RecentLines:
         with self._lock:
             self._lines.append(kept)
             self._bytes += len(kept) + 1
-            while self._bytes > self._bytes_max:
-                self._bytes -= len(self._lines.popleft()) + 1
+            self._keep(self._bytes_max)
+
+    def take(self) -> list[str]:
+        """Empties itself, and returns the newest lines that fit into a heartbeat."""
+        with self._lock:
+            self._keep(SENT_BYTES_MAX)
+            lines, self._lines, self._bytes = self._lines, deque(), 0
+        return [line.decode() for line in lines]
 
     def text(self) -> bytes:
         """Returns the lines, the oldest first."""
         with self._lock:
             return b"".join(line + b"\n" for line in self._lines)
 
+    def _keep(self, bytes_max: int) -> None:
+        while self._bytes > bytes_max:
+            self._bytes -= len(self._lines.popleft()) + 1
+
 
 ALL = RecentLines(512 * KIB)
 WARNINGS = RecentLines(256 * KIB)
+
+
+@frozen
+class NewLines:
+    """What a child process has logged since its last heartbeat."""
+
+    lines: list[str]
+    warnings: list[str]
+
+
+def take() -> NewLines:
+    return NewLines(lines=ALL.take(), warnings=WARNINGS.take())
+
+
+def absorb(new: NewLines) -> None:
+    for line in new.lines:
+        ALL.add(line)
+    for line in new.warnings:
+        WARNINGS.add(line)

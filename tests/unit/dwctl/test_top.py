@@ -26,7 +26,8 @@ def overview(seconds: int, *, nodes: int = 12) -> pb.Overview:
     found.status.cluster_name, found.status.health = "lab", "degraded"
     found.status.reasons.extend(["the first\x1b[2J\nreason", "the second", "the third"])
     for k in range(1, nodes + 1):
-        found.status.nodes.add(id=f"id{k}", name=f"n{k}", state="up", uptime_seconds=seconds, cpu_seconds=seconds / 4)
+        used = {"cpu_seconds": seconds / 8, "child_cpu_seconds": seconds / 8}
+        found.status.nodes.add(id=f"id{k}", name=f"n{k}", state="up", uptime_seconds=seconds, **used)
         told = found.traffic.add(
             node=f"id{k}", uptime_seconds=seconds, sent_bytes=2048 * seconds, bounds_seconds=BOUNDS
         )

@@ -44,6 +44,7 @@ from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.increments import IncrementMerger, Increments, IncrementTracker
+from dwd.runtime.observability.recent_lines import NewLines
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from tests.fakes.gateway import Gateway, gateway
@@ -207,6 +208,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     meter.follow(of_tier(Tier.SMB))
     found = WorkerReport(
         metrics=Increments(),
+        log=NewLines(lines=[], warnings=[]),
         reports=[report],
         leftovers=[(DeviceId(2**63 - 1), block, 3)],
         log_lines=[],

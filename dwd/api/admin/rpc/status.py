@@ -57,7 +57,9 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     reply.node.memory_bytes = resident_bytes()
     children = context.child_processes()
     if children.largest_bytes:
-        reply.node.child_memory_bytes = children.largest_bytes
+        reply.node.largest_child_bytes = children.largest_bytes
+        reply.node.child_memory_bytes = children.memory_bytes
+        reply.node.child_cpu_seconds = children.cpu_seconds
     if children.last_failure:
         reply.node.child_failure = children.last_failure
         reply.node.child_failure_age_seconds = context.clock.monotonic() - children.failed_at

@@ -60,6 +60,7 @@ class Machine:
     process: Process
     descriptors_needed: int
     gateway_workers: int = 0
+    device_processes: int = 0
     loopback: bool = False
     """Other nodes call it on loopback, as in a development cluster."""
     disks: tuple[Disk, ...] = ()

@@ -71,7 +71,7 @@ def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]
         row=row,
         release=reply.node.version,
         uptime_seconds=reply.node.uptime_seconds,
-        memory_bytes=max(reply.node.memory_bytes, reply.node.child_memory_bytes),
+        memory_bytes=max(reply.node.memory_bytes, reply.node.largest_child_bytes),
         child_failure=reply.node.child_failure,
         child_failure_age_seconds=reply.node.child_failure_age_seconds,
         leads=frozenset(GroupId(one.group) for one in reply.groups if _is_led(one)),

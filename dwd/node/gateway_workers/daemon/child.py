@@ -12,6 +12,7 @@ from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
 from dwd.node.processes.calls import STALL_SECONDS, IpcClient, Verb, answer_calls, log_defect
 from dwd.node.processes.child import ChildProcess, socket_pair, spawn
+from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.busiest import BUCKETS
 from dwd.runtime.observability.increments import IncrementMerger
 from dwd.runtime.tasks import Tasks
@@ -41,6 +42,7 @@ class Child(ChildProcess):
             answer = await self.line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
             found = WorkerReport.model_validate_json(answer)
             self._metrics.absorb(found.metrics)
+            recent_lines.absorb(found.log)
             BUCKETS.review(self._clock.monotonic())
             self._handler.take(found)
             self.active, self.leaving = found.active, found.leaving

@@ -42,6 +42,7 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.regions.failover.isolation import Isolation
 from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.increments import IncrementTracker
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import exit_without_memory
@@ -156,6 +157,7 @@ class Gateway:
         self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
         return WorkerReport(
             metrics=self._tally.take(),
+            log=recent_lines.take(),
             reports=store.reports.take(REPORT_ITEMS_MAX),
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(REPORT_ITEMS_MAX)],
             log_lines=lines,

@@ -222,9 +222,11 @@ class NodeInfo(_message.Message):
     FAILED_OVER_FIELD_NUMBER: _builtins.int
     AUDIT_WAITING_FIELD_NUMBER: _builtins.int
     AUDIT_LOST_FIELD_NUMBER: _builtins.int
-    CHILD_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    LARGEST_CHILD_BYTES_FIELD_NUMBER: _builtins.int
     CHILD_FAILURE_FIELD_NUMBER: _builtins.int
     CHILD_FAILURE_AGE_SECONDS_FIELD_NUMBER: _builtins.int
+    CHILD_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    CHILD_CPU_SECONDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     region: _builtins.str
@@ -265,11 +267,15 @@ class NodeInfo(_message.Message):
     """The number of audit events in the node's spool. Present only if the node cannot write to the audit log."""
     audit_lost: _builtins.int
     """The number of audit events that the node failed to write to the audit log since its daemon started."""
-    child_memory_bytes: _builtins.int
+    largest_child_bytes: _builtins.int
     """The resident memory of the largest gateway worker or device process, in bytes. Absent if there is none."""
     child_failure: _builtins.str
     """Why a gateway worker or device process last had to be replaced. Absent if none was since the daemon started."""
     child_failure_age_seconds: _builtins.float
+    child_memory_bytes: _builtins.int
+    """The resident memory of all gateway workers and device processes, in bytes. `memory_bytes` does not include it."""
+    child_cpu_seconds: _builtins.float
+    """The CPU time of those that are running. `cpu_seconds` does not include it."""
     @_builtins.property
     def certificate(self) -> Global___Certificate:
         """The certificate that the node reports. Absent if the node does not respond."""
@@ -304,16 +310,20 @@ class NodeInfo(_message.Message):
         failed_over: _builtins.bool = ...,
         audit_waiting: _builtins.int | None = ...,
         audit_lost: _builtins.int = ...,
-        child_memory_bytes: _builtins.int | None = ...,
+        largest_child_bytes: _builtins.int | None = ...,
         child_failure: _builtins.str | None = ...,
         child_failure_age_seconds: _builtins.float | None = ...,
+        child_memory_bytes: _builtins.int | None = ...,
+        child_cpu_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "largest_child_bytes", b"largest_child_bytes", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__audit_waiting: _TypeAlias = _typing.Literal["audit_waiting"]  # noqa: Y015
     _WhichOneofArgType__audit_waiting: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting"]  # noqa: Y015
+    _WhichOneofReturnType__child_cpu_seconds: _TypeAlias = _typing.Literal["child_cpu_seconds"]  # noqa: Y015
+    _WhichOneofArgType__child_cpu_seconds: _TypeAlias = _typing.Literal["_child_cpu_seconds", b"_child_cpu_seconds"]  # noqa: Y015
     _WhichOneofReturnType__child_failure: _TypeAlias = _typing.Literal["child_failure"]  # noqa: Y015
     _WhichOneofArgType__child_failure: _TypeAlias = _typing.Literal["_child_failure", b"_child_failure"]  # noqa: Y015
     _WhichOneofReturnType__child_failure_age_seconds: _TypeAlias = _typing.Literal["child_failure_age_seconds"]  # noqa: Y015
@@ -324,6 +334,8 @@ class NodeInfo(_message.Message):
     _WhichOneofArgType__clock_offset_seconds: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds"]  # noqa: Y015
     _WhichOneofReturnType__cpu_seconds: _TypeAlias = _typing.Literal["cpu_seconds"]  # noqa: Y015
     _WhichOneofArgType__cpu_seconds: _TypeAlias = _typing.Literal["_cpu_seconds", b"_cpu_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__largest_child_bytes: _TypeAlias = _typing.Literal["largest_child_bytes"]  # noqa: Y015
+    _WhichOneofArgType__largest_child_bytes: _TypeAlias = _typing.Literal["_largest_child_bytes", b"_largest_child_bytes"]  # noqa: Y015
     _WhichOneofReturnType__loop_lag_seconds: _TypeAlias = _typing.Literal["loop_lag_seconds"]  # noqa: Y015
     _WhichOneofArgType__loop_lag_seconds: _TypeAlias = _typing.Literal["_loop_lag_seconds", b"_loop_lag_seconds"]  # noqa: Y015
     _WhichOneofReturnType__memory_bytes: _TypeAlias = _typing.Literal["memory_bytes"]  # noqa: Y015
@@ -335,6 +347,8 @@ class NodeInfo(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__audit_waiting) -> _WhichOneofReturnType__audit_waiting | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__child_cpu_seconds) -> _WhichOneofReturnType__child_cpu_seconds | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__child_failure) -> _WhichOneofReturnType__child_failure | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__child_failure_age_seconds) -> _WhichOneofReturnType__child_failure_age_seconds | None: ...
@@ -344,6 +358,8 @@ class NodeInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_offset_seconds) -> _WhichOneofReturnType__clock_offset_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__cpu_seconds) -> _WhichOneofReturnType__cpu_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__largest_child_bytes) -> _WhichOneofReturnType__largest_child_bytes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__loop_lag_seconds) -> _WhichOneofReturnType__loop_lag_seconds | None: ...
     @_typing.overload

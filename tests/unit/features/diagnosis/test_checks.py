@@ -165,6 +165,7 @@ FIRING = [
     ),
     ("descriptors", "critical", "65,000 of 65,536", process(descriptors_open=65_000)),
     ("memory", "warning", "the limit is 256 MiB", process(memory_limit=256 * MIB, resident=100 * MIB)),
+    ("memory", "warning", "needs 19.2 GiB", second("machines", device_processes=100)),
     ("memory", "critical", "using 1 GiB of 1 GiB", process(memory_limit=GIB)),
     ("swap", "warning", "200 MiB", process(swapped=200 * MIB)),
     ("processors", "warning", "50% of one core", process(cores=0.5)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.limits import PROCESS_BYTES
+from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES
 from dwd.base.units import MIB, counted, format_bytes
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
@@ -39,7 +39,7 @@ def descriptors(facts: Facts) -> Iterator[DoctorFinding]:
 def memory(facts: Facts) -> Iterator[DoctorFinding]:
     for machine in facts.machines:
         limit, used = machine.process.memory_limit, machine.process.resident
-        needed = PROCESS_BYTES * (1 + machine.gateway_workers)
+        needed = PROCESS_BYTES * (1 + machine.gateway_workers) + DEVICE_PROCESS_BYTES * machine.device_processes
         command = f"systemctl edit dwd # on {machine.node}: MemoryMax={2 * max(needed, used) // MIB}M, or add memory"
         if used > limit * NEARLY_ALL:
             yield critical(machine.node, f"using {format_bytes(used)} of {format_bytes(limit)}", command)
