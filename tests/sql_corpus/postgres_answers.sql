@@ -1902,3 +1902,29 @@ select g from generate_series(0, ceil(7/2.0)) g
 select a[ceil(i/7.0)], floor(n / 7) / 2 from t order by id
 select x/1e9 k, count(*) from (values (1709212455678123000)) v(x) group by x/1e9 order by 1
 select k from (select coalesce(x/1e9, 0) k from (values (1709212455678123457)) v(x)) y order by k -- refused
+select sum(g / 2.0) = sum(g) / 2.0 from generate_series(1, 300000) g
+select nullif(stddev(x / 3.0), 0), stddev(x / 3.0) = 0 from (values (1), (1), (null)) v(x)
+select stddev(p / q) = 0 from (values (3.98, 3), (7.96, 6)) v(p, q) -- refused
+select id, stddev(n / 3) over (order by id), var_pop(n / 3) over (partition by id) = 0 from t order by id
+select o, stddev(v), variance(distinct v) from (select o, n / 3 v from t) x group by o order by o
+select n/3 a, i/2.0 c, n/3 - i/2.0 from t group by rollup(n/3, i/2.0) order by 1, 2
+select n/3 - i/2.0, n/3 * 2 > i/2.0 * 3 from t group by n/3, i/2.0 order by n/3, i/2.0
+select id from t where b * 1.0 / (b + 1) > (select avg(b) from t) or b * 1.0 / (b + 1) >= (select max(b * 1.0 / (b + 1)) from t) order by 1
+select * from (select o, avg(n), avg(i) from t group by o) x order by 1
+select * from (select id, n/3, i/2.0 from t) x order by 2, id
+with x as (select o, count(*), count(n), max(i), max(n) from t group by o) select * from (select * from x) y order by 1
+select least(r, 1e30), coalesce(r, n / 3), case when id > 2 then r else n / 3 end, coalesce(r, f, n / 3) from t order by id
+select coalesce(n/3.0, x) = 1700000000000000000 from (values (null::int, 1700000000000000001)) v(n,x) -- refused
+select count(*) from (select n/3.0 from t union select 1700000000000000001 union select 1700000000000000002) x -- refused
+select id from (values (1, 999999999.0, 1000000000), (2, 999999998.0, 999999999)) v(id,a,b) order by a/b, id -- refused
+select id, a/b from (values (1, 1999999999.0, 3000000001), (2, 5999999997.0, 2999999998), (3, 1999999999.0, 3000000001), (4, 2000000000.0, 6000000000), (5, 1.0, 3)) v(id,a,b) order by a/b, id
+select g % 7, rank() over (order by avg(1700000000000 + g*g)) from generate_series(1,20000) g group by 1 order by 1
+select id from (select id, p/q - lag(p/q) over (order by id) d from (values (1,1.0,3),(2,1.0,3),(3,2.0,3)) v(id,p,q)) x where d > 0
+select id, f < 1e30, n < 1e30, b > -1e30, abs(f) > 1e-20, n > 1e-20 from t order by id
+select a/b >= (a+1)/b from (values (170000000000000001.0, 7)) v(a,b) -- refused
+select 3.98/3 - 7.96/6 = 0 -- refused
+select 1e22::text -- refused
+select 1e22, 1e-17, -1e30, 300000000000000000 * 1e-18
+select 1/3.0 + 0.00000000000000000001 > 1/3.0 -- refused
+select v - w, count(*) from (select n/3.0 v, id/7.0 w from t) x group by v - w order by 2, 1
+select id, n/3.0 - (select avg(n) from t), n/3.0 - avg(n) over () from t order by id

@@ -177,7 +177,8 @@ def has_more_nodes(node: Node, limit: int) -> bool:
 
 
 def _may_repeat(operand: Node) -> bool:
-    return all(at < REPEATED_NODES_MAX and not is_volatile(one) for at, one in enumerate(nodes(operand)))
+    parts = enumerate(nodes(operand))
+    return all(at < REPEATED_NODES_MAX and not is_volatile(one) and "will_grow" not in one for at, one in parts)
 
 
 def _type(kind: str) -> Node:

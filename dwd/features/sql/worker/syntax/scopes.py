@@ -64,7 +64,7 @@ class Scopes:
     def __init__(self, tree: Node) -> None:
         self._scopes: list[Scope] = []
         self.order: list[tuple[Node, Place]] = []
-        """All nodes. Each comes after its operands, and after the sources that it reads."""
+        """All nodes. Each comes after its operands, and after the sources and group keys that it reads."""
         self._united: dict[int, list[Node]] = {}
         """For an item of the first query of a set operation or the first row of VALUES, those at its position below."""
         self._walk(tree, self._add(Scope()), Place())
@@ -134,7 +134,7 @@ class Scopes:
             number = self._add(Scope(outer=outer, with_queries=entries, source=node["from_table"], items=items))
         if kind in ("SELECT_NODE", "COLUMN_REF", "SUBQUERY", "POSITIONAL_REFERENCE"):
             node["scope"] = number
-        for field, child in children(node):
+        for field, child in sorted(children(node), key=lambda pair: pair[0] != "group_expressions"):
             if field not in first:
                 inner = _scope_of_field(node, field, self._scopes[number], place)
                 below = place

@@ -7,8 +7,8 @@ from decimal import Decimal
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of, unsupported
+from dwd.features.sql.guard.tree import arguments, function_name
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
 from dwd.features.sql.worker.postgres.translation.numerics import TOO_MANY_DIGITS, as_float, decided
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
@@ -80,6 +80,18 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
     if modifier is not None and word == "bit":
         raise unsupported("bit(n)", "use bin() or the operators on integers")
     return _to_scalar(context, node, name) if name in _READ or word in _READ else None
+
+
+def narrow_beside_real(context: Context, node: Node) -> None:
+    """Changes the node in place: CASE, COALESCE or least() of a `real` and a `numeric` is a `real`."""
+    is_extreme = function_name(node) in {"greatest", "least"}
+    given = (arguments(node) if is_extreme else branches(node)) if context.may_have_numerics else []
+    kinds = list(map(context.kind, given))
+    for one, kind in zip(given, kinds, strict=True):
+        if kind == "numeric" and "real" in kinds and "float" not in kinds:
+            new = _to_float(context, dict(one), "FLOAT")
+            one.clear()
+            one.update(new)
 
 
 def significant(context: Context, node: Node, scale: int = 0) -> Node:

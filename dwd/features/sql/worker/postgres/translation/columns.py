@@ -59,14 +59,16 @@ class ColumnNames:
         query["postgres_names"] = ["" if has_star(one) else name for one, name in zip(items, names, strict=True)]
         counts, aliases = Counter(names), {fold(one.get("alias", "")) for one in items}
         with_star = any(one["class"] == "STAR" for one in items)
-        for item, name in zip(items, names, strict=True):
+        for at, (item, name) in enumerate(zip(items, names, strict=True)):
             # In a subquery, a new name must neither hide a column nor replace one such as "count_star()" that is used.
-            is_free = counts[name] == 1 and not any("(" in one for one in self._quoted)
+            is_free = not any("(" in one for one in self._quoted)
             is_taken = name in aliases or (with_star and not is_result)
             hides_column = is_taken and any(one.get("column_names") == [name] for one in nodes(item))
             keeps_name = item["class"] == "COLUMN_REF" or hides_column or has_star(item)
-            if "alias" in item or (not keeps_name and (is_result or is_free)):
+            if "alias" in item or (not keeps_name and is_result):
                 item["alias"] = name
+            elif not keeps_name and is_free:
+                item["alias"] = name if counts[name] == 1 else f"{name}#{at}"
 
     def _function(self, table: Node) -> None:
         name = function_name(table["function"])

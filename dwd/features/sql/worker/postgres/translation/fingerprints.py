@@ -3,7 +3,8 @@
 PostgreSQL rounds each quotient, so 1 / 3.0 * 2 differs from 2 / 3.0 * 1 there, in a digit that a DOUBLE lacks. The
 *fingerprint* of a value is a hash of the rounded steps that led to it. Equal values with equal fingerprints have the
 same digits in PostgreSQL. Its sums are exact, so the fingerprint of a sum is the sum of those of its terms. Exact terms
-count too, because a DOUBLE loses a small one in a large sum.
+count too, because a DOUBLE loses a small one in a large sum. Fingerprints are even, except for that of an exact
+number with many digits, which can become a short DOUBLE.
 """
 
 from __future__ import annotations
@@ -39,8 +40,6 @@ from dwd.features.sql.worker.syntax.scopes import group_keys, outline
 
 FORMULA_NODES_MAX = 10_000
 """A fingerprint repeats parts of its formula, so nested comparisons would grow exponentially."""
-_OF_MANY_DIGITS: LiteralString = "1e24::DOUBLE"
-"""An exact number with many digits can become a short DOUBLE, so it has a larger fingerprint than other values."""
 _STATISTIC = re.compile(r"f?sum|f?avg|variance|stddev|(var|stddev)_(pop|samp)")
 _ROUNDS = re.compile(r"/|sqrt|ln|log|exp|pow(er)?|\^|f?avg|var\w+|stddev\w*")
 _FROM_ANOTHER_ROW = frozenset({"lag", "lead", "first_value", "last_value"})
@@ -70,7 +69,7 @@ def fingerprint_at(at: int) -> Node:
 def is_false_tie(values: tuple[Node, Node], fingerprints: tuple[Node, Node]) -> Node:
     """Returns whether two values are equal here, and may differ in PostgreSQL."""
     sql: LiteralString = f"""CASE WHEN $1 = $2 AND ($3 = $4) IS NOT TRUE
-        THEN NOT {IS_SHORT} OR greatest(abs($3), abs($4))::DOUBLE > {_OF_MANY_DIGITS} END"""
+        THEN NOT {IS_SHORT} OR $3 % 2 <> 0 OR $4 % 2 <> 0 END"""
     return let(lambda *each: fill(sql, *each), *(cast(one, "DOUBLE") for one in values), *fingerprints)
 
 
@@ -99,9 +98,9 @@ class _Tracer:
     def _of_exact(self, node: Node) -> Node:
         if self.context.kind(node) not in {"int", "decimal", "numeric"}:
             return fill("0::HUGEINT")
-        sql: LiteralString = "hash(abs($1::DOUBLE))::HUGEINT"
+        sql: LiteralString = "hash(abs($1::DOUBLE))::HUGEINT * 2"
         if may_have_many_digits(self.context, node):
-            sql = f"CASE WHEN {HAS_MANY_DIGITS} THEN hash(ltrim($1::VARCHAR, '-'))::HUGEINT << 30 ELSE {sql} END"
+            sql = f"CASE WHEN {HAS_MANY_DIGITS} THEN hash(ltrim($1::VARCHAR, '-'))::HUGEINT * 2 + 1 ELSE {sql} END"
         return let(lambda one: fill(f"sign($1) * {sql}", one), copied(node))
 
     def _of_call(self, node: Node) -> Node:
@@ -135,7 +134,9 @@ class _Tracer:
         if name in _FROM_ANOTHER_ROW:
             return call(name, of(value), *map(copied, rest[:1]), *map(of, rest[1:]), like=like)
         if name in {"min", "max"}:  # of several equal values, PostgreSQL may take any
-            ends = (over_rows(name, fill("row($1, $2 * $3)", copied(value), of(value), constant(n))) for n in (1, -1))
+            sql: LiteralString = "CASE WHEN $1 IS NOT NULL THEN row($1, $2 * $3) END"
+            pairs = (let(lambda *each: fill(sql, *each), copied(value), of(value), constant(n)) for n in (1, -1))
+            ends = (call(name, one, like=like) for one in pairs)
             return let(lambda one, other: _if_equal(fill("$1[2]", one), fill("-$1[2]", other)), *ends)
         if not _is_rounded(self.context, value):
             return _hash(name, copied(node), call("count", copied(value), like=like))
@@ -179,7 +180,7 @@ def _hash(label: str, *given: Node) -> Node:
     result = call("hash", constant(zlib.crc32(label.encode())))
     for one in given:
         result = call("hash", call("hash", result, one))
-    return cast(result, "HUGEINT")
+    return fill("$1::HUGEINT * 2", result)
 
 
 def _is_rounded(context: Context, node: Node) -> bool:

@@ -63,12 +63,12 @@ def quotient(context: Context, dividend: Node, divisor: Node) -> Node:
     """Takes exact numbers with up to SCALE_MAX decimals. `with_exact_quotients` completes the result."""
     scales = [digits_of(context.type_of(one))[1] for one in (dividend, divisor)]
     node = fill("$1 / $2", cast(dividend, "DOUBLE"), cast(divisor, "DOUBLE"))
-    identity = hash((outline(node), *scales))
-    return node | {"postgres_kind": "numeric", "scale": max(scales), "scales": scales, "identity": identity}
+    node |= {"identity": hash((outline(node), *scales)), "scale": max(scales), "scales": scales}
+    return node | {"postgres_kind": "numeric", "will_grow": True}
 
 
 def hash_of_quotient(node: Node) -> Node:
-    """Is equal for quotients that have the same digits in PostgreSQL, and has their sign."""
+    """Is equal for quotients that have the same digits in PostgreSQL, is even, and has their sign."""
     sql: LiteralString = f"CASE WHEN abs($1::DOUBLE * $2) < {_SMALL_MAX} THEN hash(abs($1 / nullif($2, 0))) ELSE $3 END"
 
     def of_reduced(*both: Node) -> Node:
@@ -77,7 +77,7 @@ def hash_of_quotient(node: Node) -> Node:
     def of_operands(*given: Node) -> Node:
         large = let(lambda *both: let(of_reduced, *_reduced(*both)), *(_integer(node, one) for one in given))
         fraction = fill(sql, *(_whole(node, one) for one in given), large)
-        return fill("sign($1) * sign($2) * hash($3, $4)::HUGEINT", *given, fraction, _has_more_decimals(*given))
+        return fill("sign($1) * sign($2) * hash($3, $4)::HUGEINT * 2", *given, fraction, _has_more_decimals(*given))
 
     return let(of_operands, *(copied(one["child"]) for one in arguments(node)))
 

@@ -9,6 +9,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
 from dwd.features.sql.worker.postgres.translation.digits import IS_NEARLY_SHORT, as_double
+from dwd.features.sql.worker.postgres.translation.fingerprints import fingerprint
 from dwd.features.sql.worker.postgres.translation.numerics import as_numeric, computed, corrected, size_from
 from dwd.features.sql.worker.postgres.translation.precision import IS_SHORT, let
 from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
@@ -67,6 +68,10 @@ def _spread(context: Context, value: Node) -> Node | None:
         return fill(sql, largest, exact if is_variance else call("sqrt", exact), _corrected(spread, size, is_exact))
 
     parts = [call(name, cast(value, "DOUBLE"), like=like), *_size_and_exactness(context, "max", value)]
+    if context.kind(value) == "numeric":  # equal quotients have no spread
+        is_early = like["class"] != "WINDOW"
+        ends = (call(end, fingerprint(context, value, ungrouped=is_early), like=like) for end in ("min", "max"))
+        parts[-1] = fill("$1 OR $2 = $3", parts[-1], *ends)
     if context.kind(value) == "int" and not like.get("distinct"):
         count, total, squared = (copied(value) for _ in range(3))
         square = let(lambda one: fill(_SQUARE, one), squared)

@@ -28,7 +28,7 @@ from dwd.features.sql.worker.postgres.translation import (
     strings,
     times,
 )
-from dwd.features.sql.worker.postgres.translation.casts import translate_cast
+from dwd.features.sql.worker.postgres.translation.casts import narrow_beside_real, translate_cast
 from dwd.features.sql.worker.postgres.translation.columns import (
     ColumnNames,
     format_result,
@@ -118,8 +118,10 @@ def _translate(context: Context, node: Node) -> None:
         context.scopes.correlate(node, lambda scope: table_of(context, scope, node))
     if sorted_by := sort_keys(node):
         require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, sorted_by))
-    if "class" in node and any(map(context.is_jsonb, branches(node))):
-        node["postgres_kind"] = "jsonb"
+    if "class" in node:
+        narrow_beside_real(context, node)
+        if any(map(context.is_jsonb, branches(node))):
+            node["postgres_kind"] = "jsonb"
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
         context.node = unannotated(node)
         alias = context.node.pop("alias", "")
