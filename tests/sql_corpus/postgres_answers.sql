@@ -1901,7 +1901,7 @@ select floor(x/1e9), n/3 from (values (1709212455678123457)) v(x), t order by n/
 select g from generate_series(0, ceil(7/2.0)) g
 select a[ceil(i/7.0)], floor(n / 7) / 2 from t order by id
 select x/1e9 k, count(*) from (values (1709212455678123000)) v(x) group by x/1e9 order by 1
-select k from (select coalesce(x/1e9, 0) k from (values (1709212455678123457)) v(x)) y order by k -- refused
+select k from (select coalesce(x/1e9, 0) k from (values (1709212455678123457)) v(x)) y order by k
 select sum(g / 2.0) = sum(g) / 2.0 from generate_series(1, 300000) g
 select nullif(stddev(x / 3.0), 0), stddev(x / 3.0) = 0 from (values (1), (1), (null)) v(x)
 select stddev(p / q) = 0 from (values (3.98, 3), (7.96, 6)) v(p, q) -- refused
