@@ -30,7 +30,7 @@ from perf.harness.warm_up import warm_up
 CASES = tuple(Case(verb=verb, size=size, concurrency=32) for size in SIZES for verb in ("put", "get"))
 CORES = (8, 32, 64)
 IDLE_SECONDS = 8.0
-BACKGROUND_SECONDS = 5.0
+BACKGROUND_SECONDS, BACKGROUND_SAMPLES = 4.0, 3
 SERIAL_PERCENT_MAX = {4 * KIB: 25, MIB: 5, 16 * MIB: 5}
 DEVICE_MIB_MAX, TWO_OF_ONE = 70, 1.6
 ALONE = {"DWD_GATEWAY_WORKERS": "0", "DWD_BLOCKS_DEVICE_PROCESSES": "false"}
@@ -47,7 +47,7 @@ class Cost(NamedTuple):
 
     def rate(self, cores: int) -> float:
         """Returns the requests a second that one node could serve."""
-        return min(cores / self.total, 1 / self.loops)
+        return 1 / max(self.total / cores, self.loops)
 
 
 def _used(cluster: Cluster) -> Cost:
@@ -66,7 +66,9 @@ def _per_second(cluster: Cluster, work: Callable[[], int]) -> tuple[Cost, float]
 def _cost(cluster: Cluster, case: Case, seconds: float, idle: Cost) -> Cost:
     one_round(cluster, case, 1.0, is_first=True)
     busy, rate = _per_second(cluster, lambda: one_round(cluster, case, seconds, is_first=False).requests)
-    return Cost((busy.loops - idle.loops) / rate, (busy.total - idle.total) / rate, idle.loops / rate)
+    # Busy cores delay background work, so the loops may take less time under load than at rest.
+    background = min(idle.loops, busy.loops)
+    return Cost((busy.loops - background) / rate, (busy.total - idle.total) / rate, background / rate)
 
 
 def _wait() -> int:
@@ -86,7 +88,7 @@ def measure(cluster: Cluster, seconds: float) -> dict[Case, Cost]:
     time.sleep(IDLE_SECONDS)
     if resident := _device_mib(cluster):
         print(f"an idle device process holds {judged(resident, most=DEVICE_MIB_MAX, digits=0)} MiB")
-    idle, _ = _per_second(cluster, _wait)
+    idle = min(_per_second(cluster, _wait)[0] for _ in range(BACKGROUND_SAMPLES))
     return {case: _cost(cluster, case, seconds, idle) for case in CASES}
 
 
