@@ -22,6 +22,9 @@ from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import EventsAnswer, ListEvents
+from dwd.meta.core.control.iam import regions as iam_regions
+from dwd.meta.core.control.iam import table as iam
+from dwd.meta.core.control.iam.entities import CREATED, Attributes, Entity
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
@@ -83,6 +86,7 @@ class ControlView:
         self._federal_quotas = _Cache[Quota]()
         self._users = _Cache[UserRow | None]()
         self._keys = _Cache[AccessKeyAnswer]()
+        self._iam = _Cache[Attributes]()
         self._api_tokens = _Cache[ApiTokenRow | None]()
         self._watchers: dict[int, tuple[frozenset[Part], Callable[[], None]]] = {}
         self._next_watcher = 0
@@ -170,7 +174,8 @@ class ControlView:
         return max((one.dot for one in notes.kept if one.name == accounts.LIVE and one.dot != identity), default=0)
 
     def unshown_protections(self) -> Iterator[Account | None]:
-        """Yields for each name that regions protect its account if the rows lack something of it, and else None."""
+        """Yields the accounts of protections and IAM entities of which the rows lack something, and None in between."""
+        yield from self._read(iam_regions.unshown)
         for name in self._read(protections.names):
             yield self._read(partial(protections.unshown, name=name))
 
@@ -271,6 +276,28 @@ class ControlView:
             self._versions[Part.USERS],
             lambda: self._read(lambda reader: read.access_key(reader, access_key)),
         )
+
+    def iam(self, kind: Entity, name: str) -> Attributes:
+        """Returns the attributes of an IAM entity. One that does not exist has none."""
+        look = partial(iam.attributes, kind=kind, name=name)
+        return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(look))
+
+    def key_with_limits(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
+        """Returns a key with its own attributes and those of its user, all of one moment and without caching."""
+
+        def look(reader: Reader) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
+            found = read.access_key(reader, access_key)
+            of_user = iam.attributes(reader, Entity.USER, found.key.user) if found.key else {}
+            return found, iam.attributes(reader, Entity.KEY, access_key), of_user
+
+        return self._read(look)
+
+    def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
+        """Returns the entities of a kind that have the attribute, without caching."""
+        return self._read(partial(iam.names, kind=kind, attribute=attribute))
+
+    def iam_entities(self) -> list[str]:
+        return self._read(iam.described)
 
     def oldest_access_key(self) -> AccessKeyRow | None:
         """Returns the oldest that is enabled, without caching."""

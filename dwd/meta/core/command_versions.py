@@ -19,6 +19,7 @@ from dwd.meta.core.control.commands import (
     AUTHORITIES_VERSION,
     ApiTokenCommand,
     AuthorityCommand,
+    ChangeIam,
     MapCommand,
     OperatorCommand,
     RemoteCommand,
@@ -27,6 +28,7 @@ from dwd.meta.core.control.commands import (
 )
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.iam import entities as iam
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, FederationCommand, MergeBuckets
@@ -94,6 +96,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(OutboxCommand), OUTBOX_VERSION),
     DropCopies: DROP_COPIES_VERSION,
     MergeBuckets: MERGE_BUCKETS_VERSION,
+    ChangeIam: iam.VERSION,
 }
 """Maps each later command to the first version that knows it. A released entry never changes."""
 

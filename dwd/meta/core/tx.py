@@ -46,7 +46,7 @@ class Tx(Reader, Protocol):
         ...
 
     def changes(self) -> int:
-        """Rows changed since the connection was opened: says whether a command has begun to write."""
+        """Counts the changed rows, less those that `tentatively` took back. Shows whether a command has written."""
         ...
 
     def tentatively(self) -> AbstractContextManager[None]:

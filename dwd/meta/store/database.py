@@ -96,7 +96,7 @@ class SqliteTx:
     def __init__(self, connection: apsw.Connection, observer: Observer | None = None) -> None:
         self._connection = connection
         self._observer = observer
-        self._tentative = 0
+        self._tentative = self._taken_back = 0
         self._execute = connection.execute
 
     def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]:
@@ -115,12 +115,12 @@ class SqliteTx:
         return self._connection.changes()
 
     def changes(self) -> int:
-        return self._connection.total_changes()
+        return self._connection.total_changes() - self._taken_back
 
     @contextmanager
     def tentatively(self) -> Iterator[None]:
         """Blocks inside another one stand or fall with it. Failures of the disk pass: they end the transaction."""
-        outermost = not self._tentative
+        outermost, before = not self._tentative, self.changes()
         if outermost:
             if self._observer is not None:
                 self._observer.settle()
@@ -132,6 +132,7 @@ class SqliteTx:
         except DwError:
             if outermost:
                 self._execute("ROLLBACK TO tentative; RELEASE tentative")
+                self._taken_back += self.changes() - before
                 if self._observer is not None:
                     self._observer.forget()
             raise

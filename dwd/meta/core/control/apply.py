@@ -34,6 +34,7 @@ from dwd.meta.core.control.commands import (
 )
 from dwd.meta.core.control.events import implied_events, table
 from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.iam.apply import change_iam
 from dwd.meta.core.control.protections import local as protections
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
@@ -67,6 +68,8 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
         return table.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
+    if isinstance(command, commands.ChangeIam):
+        return change_iam(control, command, at)
     implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
     happening, before = implied_events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)

@@ -12,6 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, JobId, LayoutEpoch, NodeId, ShardEpoch
 from dwd.base.policy import Criticality, Tier
 from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.iam.entities import IamEdit
 from dwd.meta.core.control.job_rows import JobArgument, JobPlan, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.replication.commands import FederationCommand
@@ -280,6 +281,17 @@ class SetAccessKeyState:
 
     access_key: str
     standing: Standing
+
+
+@frozen
+class ChangeIam:
+    """Creates the key and makes the edits in their order, all or nothing. So a key never exists without its limits.
+
+    Refused: NotFound iam.not_found; AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; as CreateAccessKey.
+    """
+
+    edits: tuple[IamEdit, ...]
+    key: CreateAccessKey | None = None
 
 
 @frozen
@@ -750,4 +762,4 @@ ClusterCommand = (
     | MapCommand
     | JobCommand
 )
-ControlCommand = ClusterCommand | FederationCommand | RecordEvent
+ControlCommand = ClusterCommand | FederationCommand | RecordEvent | ChangeIam

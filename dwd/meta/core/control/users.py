@@ -16,6 +16,8 @@ from dwd.meta.core.control.commands import (
     SetUserState,
     UseJoinToken,
 )
+from dwd.meta.core.control.iam import table as iam
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
@@ -60,6 +62,9 @@ def delete_user(control: Control, command: DeleteUser, at: At) -> Receipt:
     owned = control.tx.row("SELECT name FROM buckets WHERE owner = ? LIMIT 1", (command.name,))
     if owned is not None:
         raise Conflict("meta.user_owns_buckets", f"the user owns bucket {owned[0]}", bucket=owned[0])
+    for (key,) in list(control.tx.rows("SELECT access_key FROM access_keys WHERE user = ?", (command.name,))):
+        iam.write(control, Entity.KEY, key, {})
+    iam.write(control, Entity.USER, command.name, {})
     control.tx.run("DELETE FROM access_keys WHERE user = ?", (command.name,))
     api_tokens.delete_tokens_of(control, command.name)
     control.tx.run("DELETE FROM users WHERE name = ?", (command.name,))
@@ -96,6 +101,7 @@ def set_access_key_state(control: Control, command: SetAccessKeyState, at: At) -
 
 
 def delete_access_key(control: Control, command: DeleteAccessKey, at: At) -> Receipt:
+    iam.write(control, Entity.KEY, command.access_key, {})
     control.tx.run("DELETE FROM access_keys WHERE access_key = ?", (command.access_key,))
     control.touched.add(Part.USERS)
     return Receipt(index=at.index, stamp=at.stamp, existed=control.tx.changed() == 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.meta.core.control.iam import table as iam
 from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
 from dwd.meta.core.shard.outbox import schema as outbox
@@ -17,4 +18,5 @@ MIGRATIONS = (
         backward=("DROP TABLE migrations",),
     ),
     outbox.MIGRATION,
+    iam.MIGRATION,
 )

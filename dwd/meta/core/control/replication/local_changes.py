@@ -7,10 +7,13 @@ from dwd.base.ids import RegionId
 from dwd.base.replication import SEEDED
 from dwd.meta.core.control import commands, documents
 from dwd.meta.core.control.commands import SetBucketDocument
+from dwd.meta.core.control.iam import regions as iam
+from dwd.meta.core.control.iam import table as iam_table
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.protections.stored import readable
 from dwd.meta.core.control.replication import accounts
-from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DISABLED, DOCUMENT, LIVE, OWNER, USER
+from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DOCUMENT, LIVE, OWNER, USER
 from dwd.meta.core.control.replication.commands import AccountKind
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Control, Part
@@ -32,6 +35,7 @@ def begin(control: Control, own: RegionId, at: At) -> None:
     ):
         for (name,) in list(control.tx.rows(statement)):
             created(control, name, at)
+    iam.begin(control, at)
 
 
 def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
@@ -50,15 +54,30 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
         case commands.CreateUser():
             _user_created(control, command.name, at)
         case commands.SetUserState():
-            _edit(control, AccountKind.USER, command.name, _standing(command.standing), at)
+            _edit(
+                control,
+                AccountKind.USER,
+                command.name,
+                _standing(control, Entity.USER, command.name, command.standing),
+                at,
+            )
         case commands.DeleteUser():
-            _edit(control, AccountKind.USER, command.name, {BORN: None, DISABLED: None}, at)
+            _edit(
+                control, AccountKind.USER, command.name, {BORN: None, **_state(control, Entity.USER, command.name)}, at
+            )
         case commands.CreateAccessKey():
             _key_created(control, command.access_key, at)
         case commands.SetAccessKeyState():
-            _edit(control, AccountKind.KEY, command.access_key, _standing(command.standing), at)
+            changes = _standing(control, Entity.KEY, command.access_key, command.standing)
+            _edit(control, AccountKind.KEY, command.access_key, changes, at)
         case commands.DeleteAccessKey():
-            _edit(control, AccountKind.KEY, command.access_key, {USER: None, DISABLED: None}, at)
+            _edit(
+                control,
+                AccountKind.KEY,
+                command.access_key,
+                {USER: None, **_state(control, Entity.KEY, command.access_key)},
+                at,
+            )
         case commands.CreateBucket():
             _bucket_created(control, command.name, at)
         case commands.SetBucketAtRest():
@@ -83,7 +102,7 @@ def _user_created(control: Control, name: str, at: At) -> None:
         control,
         AccountKind.USER,
         name,
-        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_standing(standing)},
+        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_state(control, Entity.USER, name, standing)},
         at,
     )
 
@@ -93,7 +112,7 @@ def _key_created(control: Control, name: str, at: At) -> None:
     if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
         _user_created(control, user, at)  # a deleted one, whose row stayed for the sake of its buckets
     birth = min(note.dot for note in accounts.find(control.tx, AccountKind.USER, user).notes.kept if note.name == BORN)
-    _edit(control, AccountKind.KEY, name, {USER: f"{birth} {user}", **_standing(standing)}, at)
+    _edit(control, AccountKind.KEY, name, {USER: f"{birth} {user}", **_state(control, Entity.KEY, name, standing)}, at)
 
 
 def _bucket_created(control: Control, name: str, at: At) -> None:
@@ -121,8 +140,14 @@ def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: 
     accounts.edit(control, accounts.find(control.tx, kind, name, identity), changes, at)
 
 
-def _standing(standing: int) -> Changes:
-    return {DISABLED: None if standing == Standing.ENABLED else "yes"}
+def _standing(control: Control, kind: Entity, name: str, standing: int) -> Changes:
+    return iam.standing_note(control.tx, kind, name, disabled=standing != Standing.ENABLED)
+
+
+def _state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
+    """Returns the notes of a user or a key that was just created or deleted."""
+    attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_kept(control.tx) else {}
+    return attributes | _standing(control, kind, name, standing)
 
 
 def _document(kind: str, document: bytes) -> Changes:

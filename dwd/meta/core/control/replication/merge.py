@@ -18,6 +18,9 @@ from dwd.base.policy import Criticality, Tier
 from dwd.meta.core.control import api_tokens, documents, quotas
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.iam import regions as iam
+from dwd.meta.core.control.iam import table as iam_table
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.replication import accounts
@@ -25,7 +28,6 @@ from dwd.meta.core.control.replication.accounts import (
     ADMIN,
     AT_REST,
     BORN,
-    DISABLED,
     DOCUMENT,
     LIVE,
     MERGED_INTO,
@@ -58,13 +60,15 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
 
     if new != old:
         accounts.put(control, old, new, at)
+    if new.kind is not AccountKind.BUCKET:
+        iam.show(control, new)
     match new.kind:
         case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.are_shared(control.tx):
             protections.show_account(control, old, new, at)
         case AccountKind.USER:
             _show_user(control, old, new, at)
         case AccountKind.KEY:
-            _show_key(control, new, command.box, at)
+            _show_key(control, new, _secret_of_latest(control, old, new, command), at)
         case AccountKind.BUCKET:
             _make_bucket(control, new, command, at)
             if accounts.identity_of(control.tx, new.name) == new.identity:
@@ -88,7 +92,7 @@ def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
         api_tokens.delete_tokens_of(control, user.name)  # even if the name has been reused
         quotas.forget(control, Holder.USER, user.name)
     if births or tx.row("SELECT 1 FROM buckets WHERE owner = ?", (user.name,)):
-        standing = Standing.ENABLED if births and not user.notes.values(DISABLED) else Standing.DISABLED
+        standing = Standing.ENABLED if births and not iam.is_disabled(tx, user.notes) else Standing.DISABLED
         tx.run(
             "INSERT INTO users VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET admin = ?2, standing = ?3",
             (user.name, int(set(births) == {ADMIN}), standing, at.stamp),
@@ -100,6 +104,18 @@ def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
     control.touched |= {Part.USERS, Part.QUOTAS}
 
 
+def _secret_of_latest(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
+    """Keys with a given id can be created twice. The latest one replaces the other, with its secret and its user."""
+    if not iam_table.is_kept(control.tx):
+        return command.box
+    before, after, theirs = (
+        [one for one in each.notes.kept if one.name == USER][-1:] for each in (old, new, command.account)
+    )
+    if before != after:
+        control.tx.run("DELETE FROM access_keys WHERE access_key = ?", (new.name,))
+    return command.box if theirs == after else b""
+
+
 def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
     """A key belongs to one incarnation of its user. A later user with the same name does not get it."""
     tx = control.tx
@@ -109,8 +125,9 @@ def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
     lives = any((note.name, note.dot) == (BORN, int(birth)) for note in user.kept)
     if not name or (not lives and covers(user.seen, Stamp(int(birth)))):
         tx.run("DELETE FROM access_keys WHERE access_key = ?", (key.name,))
+        iam_table.write(control, Entity.KEY, key.name, {})
         return
-    standing = Standing.ENABLED if lives and not key.notes.values(DISABLED) else Standing.DISABLED
+    standing = Standing.ENABLED if lives and not iam.is_disabled(tx, key.notes) else Standing.DISABLED
     tx.run("UPDATE access_keys SET standing = ? WHERE access_key = ?", (standing, key.name))
     if not tx.changed() and box:
         tx.run("INSERT INTO access_keys VALUES (?, ?, ?, ?, ?)", (key.name, name, box, standing, at.stamp))

@@ -1,0 +1,26 @@
+"""Applies ChangeIam."""
+
+from __future__ import annotations
+
+from dwd.meta.core.control import users
+from dwd.meta.core.control.commands import ChangeIam
+from dwd.meta.core.control.iam import regions, table
+from dwd.meta.core.control.iam.entities import Verb
+from dwd.meta.core.control.replication import accounts, local_changes
+from dwd.meta.core.control.state import Control
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import At
+
+
+def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
+    """Raises the DwError that the command earned, and then has changed nothing."""
+    with control.tx.tentatively():
+        if command.key is not None:
+            _ = users.create_access_key(control, command.key, at)
+            local_changes.track(control, command.key, at)
+        for edit in command.edits:
+            table.apply_edit(control, edit)
+            if accounts.are_shared(control.tx):
+                only = [one.name for one in edit.attributes] if edit.verb is Verb.UPDATE else None
+                regions.share(control, edit.kind, edit.name, at, only)
+    return Receipt(index=at.index, stamp=at.stamp)

@@ -1,0 +1,83 @@
+"""The edits of IAM entities, and the names of their attributes.
+
+An entity is a set of attributes with text values. One named KIND:NAME refers to another entity.
+
+    policy     created, document
+    provider   created, issuer, audiences, authority, keys
+    group      created, policy:NAME
+    role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
+    user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets
+    key        expires, document
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import IntEnum
+
+from dwd.base.frozen import frozen
+
+VERSION = 19
+CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "no-new-buckets"
+ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
+CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
+YES = "yes"
+BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
+Attributes = Mapping[str, str]
+
+
+class Entity(IntEnum):
+    """An entity refers only to kinds that come before its own."""
+
+    POLICY = 0
+    PROVIDER = 1
+    GROUP = 2
+    ROLE = 3
+    USER = 4
+    KEY = 5
+
+    @property
+    def label(self) -> str:
+        return self.name.lower()
+
+    @property
+    def has_own_table(self) -> bool:
+        return self in {Entity.USER, Entity.KEY}
+
+    def reference(self, name: str) -> str:
+        """Returns the attribute by which other entities refer to one of this kind."""
+        return f"{self.label}:{name}"
+
+    def among(self, attributes: Attributes) -> list[str]:
+        """Returns the names of the entities of this kind to which the attributes refer."""
+        prefix = self.reference("")
+        return sorted(one.removeprefix(prefix) for one in attributes if one.startswith(prefix))
+
+
+class Verb(IntEnum):
+    UPDATE = 0
+    CREATE = 1
+    DELETE = 2
+
+
+@frozen
+class IamAttribute:
+    """An empty value removes the attribute."""
+
+    name: str
+    value: str = ""
+
+
+@frozen
+class IamEdit:
+    """Users and keys are only updated. Other commands create and delete them."""
+
+    kind: Entity
+    name: str
+    verb: Verb = Verb.UPDATE
+    attributes: tuple[IamAttribute, ...] = ()
+
+
+def edit_of(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
+    changes = tuple(IamAttribute(name=one, value=value) for one, value in attributes.items())
+    return IamEdit(kind=kind, name=name, verb=verb, attributes=changes)

@@ -1,0 +1,90 @@
+"""Shares IAM entities between regions, with one note for each attribute. Of concurrent values the latest holds.
+
+Users and keys have these notes in their own accounts, so a key never arrives without its limits. Other entities have
+accounts of the kind of a user, under names that no user can have. A region below version 19 passes those on.
+
+Such a region would ignore limits. So a user or key with limits is also noted as disabled, with the value LIMITED, which
+only later versions pass over.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.crdt.notes import Notes
+from dwd.meta.core.control.iam import table
+from dwd.meta.core.control.iam.entities import CREATED, Entity
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.accounts import DISABLED
+from dwd.meta.core.control.replication.commands import Account, AccountKind
+from dwd.meta.core.control.state import Control
+from dwd.meta.core.tx import At, Reader
+
+LIMITED = "limited"
+_NOTE = "iam:"
+_BIRTHS = {Entity.USER: accounts.BORN, Entity.KEY: accounts.USER}
+_PREFIXES = {kind: f"iam/{kind.label}/" for kind in Entity if not kind.has_own_table}
+
+
+def account_of(reader: Reader, kind: Entity, name: str) -> Account:
+    of_kind = AccountKind.KEY if kind is Entity.KEY else AccountKind.USER
+    return accounts.find(reader, of_kind, _PREFIXES.get(kind, "") + name)
+
+
+def is_disabled(reader: Reader, notes: Notes) -> bool:
+    return any(one != LIMITED or not table.is_kept(reader) for one in notes.values(DISABLED))
+
+
+def standing_note(reader: Reader, kind: Entity, name: str, *, disabled: bool) -> dict[str, str | None]:
+    """Returns the note that says whether a user or a key may be used."""
+    own = table.attributes(reader, kind, name)
+    has_limits = len(own) > len(Entity.ROLE.among(own))
+    return {DISABLED: "yes" if disabled else LIMITED if has_limits else None}
+
+
+def notes_of(reader: Reader, kind: Entity, name: str, only: Iterable[str] | None = None) -> dict[str, str | None]:
+    """Returns the edit that makes an account say what the table says, about these attributes or about all."""
+    own = table.attributes(reader, kind, name)
+    changed = {*own, *_attributes(account_of(reader, kind, name).notes)} if only is None else only
+    return {_NOTE + one: own.get(one) for one in changed}
+
+
+def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
+    """Notes a change that was made in this region."""
+    account, changes = account_of(control.tx, kind, name), notes_of(control.tx, kind, name, only)
+    if kind.has_own_table:
+        changes |= standing_note(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))
+    accounts.edit(control, account, changes, at)
+
+
+def begin(control: Control, at: At) -> None:
+    """Shares the entities that a cluster has when it becomes a region, apart from users and keys."""
+    for kind in _PREFIXES:
+        for name in table.names(control.tx, kind):
+            share(control, kind, name, at)
+
+
+def show(control: Control, account: Account) -> None:
+    """Makes the table say what an account says after a merge."""
+    kind, name = _entity(account)
+    exists = account.notes.values(_BIRTHS.get(kind, _NOTE + CREATED))
+    table.write(control, kind, name, _attributes(account.notes) if exists else {})
+
+
+def unshown(reader: Reader) -> list[Account]:
+    """Returns the accounts whose attributes arrived before the table existed."""
+    statement = """SELECT kind, name FROM accounts WHERE kind != ? AND instr(notes, '"iam:') ORDER BY 1, 2"""
+    rows = list(reader.rows(statement, (AccountKind.BUCKET,))) if accounts.are_shared(reader) else []
+    found = (accounts.find(reader, AccountKind(kind), name) for kind, name in rows)
+    return [one for one in found if table.attributes(reader, *_entity(one)) != _attributes(one.notes)]
+
+
+def _entity(account: Account) -> tuple[Entity, str]:
+    if account.kind is AccountKind.KEY:
+        return Entity.KEY, account.name
+    kind = next((kind for kind, prefix in _PREFIXES.items() if account.name.startswith(prefix)), Entity.USER)
+    return kind, account.name.removeprefix(_PREFIXES.get(kind, ""))
+
+
+def _attributes(notes: Notes) -> dict[str, str]:
+    return {one.name.removeprefix(_NOTE): one.value for one in notes.kept if one.name.startswith(_NOTE)}

@@ -1,0 +1,129 @@
+"""Stores the attributes of IAM entities, from control group version 19 on.
+
+    iam   kind, name, attribute | value
+
+Hazard: references are checked only for changes made in this region. A merge can leave one without its target.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
+from dwd.base.migrations import Scope
+from dwd.base.units import first_few
+from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, CREATED, VERSION, Attributes, Entity, IamEdit, Verb
+from dwd.meta.core.control.state import Control, Part, check_blob, check_name
+from dwd.meta.core.migrations.migration import Migration
+from dwd.meta.core.tx import Reader, has_version
+
+ENTITIES_MAX = 5_000
+"""Of each kind, apart from users and keys."""
+REFERENCES_MAX = {Entity.POLICY: 20, Entity.PROVIDER: 1, Entity.GROUP: 20, Entity.ROLE: 100}
+_TABLE = """
+CREATE TABLE iam (
+    kind INTEGER NOT NULL,
+    name TEXT NOT NULL,
+    attribute TEXT NOT NULL,
+    value TEXT NOT NULL,
+    PRIMARY KEY (kind, name, attribute)
+) STRICT, WITHOUT ROWID
+"""
+_REQUIRE_EMPTY = (
+    "CREATE TABLE iam_rows (number INTEGER CHECK (number = 0))",
+    "INSERT INTO iam_rows SELECT count(*) FROM iam",
+    "DROP TABLE iam_rows",
+)
+"""An earlier version would give a limited key all the rights of its user."""
+
+MIGRATION = Migration(
+    number=3,
+    name="iam-entities",
+    version=VERSION,
+    scopes=(Scope.CONTROL,),
+    forward=(_TABLE, "CREATE INDEX iam_attribute ON iam (attribute)"),
+    holds="NOT EXISTS (SELECT 1 FROM iam)",
+    backward=(*_REQUIRE_EMPTY, "DROP TABLE iam"),
+)
+
+
+def is_kept(reader: Reader) -> bool:
+    return has_version(reader, VERSION)
+
+
+def attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
+    """Returns none for an entity that does not exist."""
+    statement = "SELECT attribute, value FROM iam WHERE kind = ? AND name = ? ORDER BY 1"
+    return {one: value for one, value in reader.rows(statement, (kind, name))} if is_kept(reader) else {}  # noqa: C416
+
+
+def names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
+    """Returns the entities of a kind that have the attribute."""
+    statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
+    return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_kept(reader) else []
+
+
+def described(reader: Reader) -> list[str]:
+    """Returns the kind and name of everything that has attributes."""
+    rows = reader.rows("SELECT DISTINCT kind, name FROM iam ORDER BY 1, 2") if is_kept(reader) else ()
+    return [f"{Entity(kind).label} {name}" for kind, name in rows]
+
+
+def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
+    """Replaces all attributes of an entity."""
+    if is_kept(control.tx):
+        control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
+        control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *one) for one in wanted.items()])
+        control.touched.add(Part.USERS)
+
+
+def apply_edit(control: Control, edit: IamEdit) -> None:
+    """Raises the errors of ChangeIam."""
+    tx, kind, name = control.tx, edit.kind, edit.name
+    check_name(name, f"the name of a {kind.label}")
+    if edit.verb is Verb.CREATE:
+        _require_free(tx, kind, name)
+    elif not _exists(tx, kind, name):
+        raise not_found(kind, name)
+    if edit.verb is Verb.DELETE:
+        _require_unused(tx, kind, name)
+        write(control, kind, name, {})
+        return
+    changes = {one.name: one.value for one in edit.attributes}
+    wanted = {one: value for one, value in (attributes(tx, kind, name) | changes).items() if value}
+    check_blob("".join(wanted.values()).encode())
+    for other, most in REFERENCES_MAX.items():
+        for target in other.among({one: value for one, value in changes.items() if value}):
+            if not _exists(tx, other, target) and not _is_built_in(other, target):
+                raise not_found(other, target)
+        if len(other.among(wanted)) > most:
+            raise Busy("iam.limit", f"a {kind.label} can refer to at most {most} of the kind {other.label}")
+    write(control, kind, name, wanted)
+
+
+def not_found(kind: Entity, name: str) -> NotFound:
+    noun = "oidc" if kind is Entity.PROVIDER else kind.label
+    return NotFound("iam.not_found", f"{kind.label} {name[:128]!r} not found", hint=f"see `dwctl {noun} list`")
+
+
+def _exists(reader: Reader, kind: Entity, name: str) -> bool:
+    if kind is Entity.USER:
+        return reader.row("SELECT 1 FROM users WHERE name = ?", (name,)) is not None
+    if kind is Entity.KEY:
+        return reader.row("SELECT 1 FROM access_keys WHERE access_key = ?", (name,)) is not None
+    return bool(attributes(reader, kind, name))
+
+
+def _is_built_in(kind: Entity, name: str) -> bool:
+    return kind is Entity.POLICY and name in BUILT_IN_POLICIES
+
+
+def _require_free(reader: Reader, kind: Entity, name: str) -> None:
+    if kind.has_own_table or _exists(reader, kind, name) or _is_built_in(kind, name):
+        raise AlreadyExists("iam.exists", f"{kind.label} {name} already exists", hint="choose another name")
+    if len(names(reader, kind)) >= ENTITIES_MAX:
+        raise Busy("iam.limit", f"a cluster can have at most {ENTITIES_MAX} of the kind {kind.label}")
+
+
+def _require_unused(reader: Reader, kind: Entity, name: str) -> None:
+    if holders := [f"{other.label} {one}" for other in Entity for one in names(reader, other, kind.reference(name))]:
+        message = f"{kind.label} {name} is in use by {first_few(holders)}"
+        raise Conflict("iam.in_use", message, hint="remove it from those first")
