@@ -5,14 +5,14 @@ from __future__ import annotations
 from enum import Enum
 from typing import Annotated
 
-from pydantic import BeforeValidator, Field, TypeAdapter, ValidationError
+from pydantic import BeforeValidator, Field, IPvAnyNetwork, TypeAdapter, ValidationError
 
 from dwd.base import limits
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import GIB, KIB, MIB
 from dwd.base.validation.rules import Rule
 from dwd.blocks.placement.core.profiles import parse_profile
-from dwd.runtime.config.sections import Section
+from dwd.runtime.config.sections import Section, split_list
 from dwd.runtime.config.values import Auto, Size, TextRules
 from dwd.runtime.resources import suitable_workers
 
@@ -56,6 +56,23 @@ class S3(Section):
         default="",
         pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",
         description="Domain for virtual-hosted-style requests (bucket.DOMAIN). Empty: path-style only.",
+    )
+    website_domain: str = Field(
+        default="",
+        pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",
+        description="Domain under which buckets are served as static websites (bucket.DOMAIN). Empty: no websites.",
+    )
+    trusted_proxies: Annotated[tuple[IPvAnyNetwork, ...], BeforeValidator(split_list)] = Field(
+        default=(),
+        max_length=64,
+        description=(
+            "Addresses and networks of proxies whose X-Forwarded-For and X-Forwarded-Proto are believed. Policies, "
+            "rate limits, lockouts and logs then see the client. Comma-separated in an environment variable."
+        ),
+    )
+    proxy_protocol: bool = Field(
+        default=False,
+        description="Require a PROXY protocol header, version 1 or 2, on each connection from a trusted proxy.",
     )
     default_profile: Annotated[str, TextRules((_PROFILE,))] = Field(
         default="auto",
@@ -118,6 +135,10 @@ class S3(Section):
             "Accept customer-provided keys (SSE-C) without TLS. Use this when a proxy in front of the gateway "
             "terminates TLS."
         ),
+    )
+    any_region: bool = Field(
+        default=False,
+        description="Accept signatures and new buckets for any region name, such as auto, as MinIO does by default.",
     )
     signature_v2: Annotated[SignatureV2, BeforeValidator(_from_boolean)] = Field(
         default=SignatureV2.AUTO,

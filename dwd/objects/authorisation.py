@@ -1,7 +1,7 @@
 """Authorises requests. This is the only place where the object API allows or denies one.
 
-The bucket's owner and administrators are allowed at once if the bucket has no policy and no objects of other owners.
-Otherwise `dwd.objects.access` decides from the bucket's documents. The rights of cluster operators are in
+The bucket's owner and administrators are allowed at once if neither they nor the bucket have a policy, and it has no
+objects of other owners. Otherwise `dwd.objects.access` decides. The rights of cluster operators are in
 `dwd.api.plugins.access`.
 """
 
@@ -15,7 +15,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Decision, Reason, Request, decide
+from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide
 from dwd.objects.access.facts import NOTHING_SAID, Said, context_of, existing_tag_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.prefixes import allows_all
@@ -82,9 +82,7 @@ class BucketAccess:
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
         """See `dwd.objects.access.prefixes.allows_all`."""
-        principal = Principal(user=self.caller.user, admin=self.caller.admin)
-        context = context_of(self.caller.facts, principal, self.row.owner, NOTHING_SAID)
-        request = Request(action=action, principal=principal, context=context, bucket=self.row.name, key=prefix)
+        request = request_of(self.caller, action, self.row.name, prefix, owner=self.row.owner)
         return self.rules is None or allows_all(request, self.rules, exact=exact)
 
     def owner_of(self, headers: ObjectHeaders) -> str:
@@ -119,15 +117,7 @@ class BucketAccess:
             found = decode_object(headers.access, self.row.owner)
             found = replace(found, owner=initiator) if initiator else found
             said = {**said, **existing_tag_keys(headers.tags)}
-        principal = Principal(user=self.caller.user, admin=self.caller.admin)
-        request = Request(
-            action=action,
-            principal=principal,
-            context=context_of(self.caller.facts, principal, self.row.owner, said),
-            bucket=self.row.name,
-            key=key,
-            found=found,
-        )
+        request = request_of(self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=found)
         return decide(request, self.rules)
 
     def _insist(
@@ -140,9 +130,32 @@ class BucketAccess:
         version: str = "",
         said: Said = NOTHING_SAID,
     ) -> None:
-        decision = self.decide(action, key, headers, initiator=initiator, version=version, said=said)
-        if not decision.allowed:
-            raise PermissionDenied("objects.access_denied", f"{action.label}: {decision}")
+        require_allowed(action, self.decide(action, key, headers, initiator=initiator, version=version, said=said))
+
+
+def request_of(
+    caller: Caller,
+    action: Action,
+    bucket: str,
+    key: str | None = None,
+    *,
+    owner: str = "",
+    said: Said = NOTHING_SAID,
+    found: ObjectRules | None = None,
+) -> Request:
+    """Returns the request as policies see it. `owner` is that of the bucket."""
+    principal, rights = Principal(user=caller.user, admin=caller.admin), caller.rights
+    context = context_of(
+        caller.facts, principal, owner, {**rights.claims, **said} if rights and rights.claims else said
+    )
+    return Request(
+        action=action, principal=principal, context=context, bucket=bucket, key=key, found=found, rights=rights
+    )
+
+
+def require_allowed(action: Action, decision: Decision) -> None:
+    if not decision.allowed:
+        raise PermissionDenied("objects.access_denied", f"{action.label}: {decision}")
 
 
 async def visit(
@@ -158,7 +171,7 @@ async def visit(
     if caller.admin and not caller.user:
         return BucketAccess(row=row, caller=caller, rules=None)
     require_member(context)
-    if caller.admin or row.owner == caller.user:
+    if caller.rights is None and (caller.admin or row.owner == caller.user):
         documents = context.rules.documents(bucket)
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):
             return BucketAccess(row=row, caller=caller, rules=None)

@@ -7,12 +7,14 @@ and to the others as soon as they hear of it.
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, malformed
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
 from dwd.objects.access.stored_format import (
     ACL,
@@ -28,7 +30,7 @@ from dwd.objects.access.stored_format import (
 from dwd.objects.access_port import OwnedAcl
 from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_row
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import keep_document, require_known
 from dwd.objects.grantees import blocked, is_user, list_wanted
 from dwd.objects.values import Caller
 from dwd.runtime.turns import in_turns
@@ -46,6 +48,8 @@ async def set_policy(context: Context, caller: Caller, bucket: str, document: by
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     read = await in_turns(read_policy(document, bucket))
     await _require_users(context, read, deadline=deadline)
+    if b"jwt:" in document.lower():  # an earlier release could not read the policy
+        require_known(context, VERSION)
     block = stored_block(context.rules.documents(bucket))
     if block is not None and block.block_public_policy and is_public_policy(read):
         raise blocked("policies", "BlockPublicPolicy")
@@ -125,7 +129,7 @@ async def _require_policy_access(
     """The owner and administrators may always handle the policy, also one that locks them out or cannot be read."""
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)
-    if not (caller.admin or caller.user == row.owner):
+    if caller.rights is not None or not (caller.admin or caller.user == row.owner):
         await bucket_for(context, caller, action, bucket, deadline=deadline)
 
 
@@ -133,7 +137,11 @@ async def _require_users(context: Context, read: Policy, *, deadline: float) -> 
     """Raises InvalidArgument access.malformed_policy unless all users that are named as such exist."""
     named = {name for one in read.statements for name in one.principals.users - one.principals.accounts}
     for name in sorted(named):
-        if not await is_user(context, name, deadline=deadline):
+        is_role = name.startswith(ROLE) and context.meta.view.iam(Entity.ROLE, name.removeprefix(ROLE))
+        if not is_role and not await is_user(context, name, deadline=deadline):
             raise malformed(
-                PolicyRule.PRINCIPAL, "Invalid principal in policy", hint="specify an existing user", principal=name
+                PolicyRule.PRINCIPAL,
+                "Invalid principal in policy",
+                hint="specify an existing user or role",
+                principal=name,
             )

@@ -1,4 +1,4 @@
-"""Buckets: create, delete, look, list.
+"""Buckets: create, delete, look.
 
 A bucket is its owner's alone unless its maker, or the cluster, says otherwise: everything in it is the owner's, and
 public access is blocked. What differs is kept in documents, which come after the bucket: until they are there it lets
@@ -16,27 +16,26 @@ from dwd.base.strong_buckets import not_offered
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket
-from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AtRest, BucketRow
 from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.decide import BucketRules, decide_on_cluster
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.at_rest import at_rest_of, encryption_of
-from dwd.objects.authorisation import bucket_for, require_expected_owner
-from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
+from dwd.objects.authorisation import bucket_for, request_of, require_allowed, require_expected_owner
+from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import list_wanted
+from dwd.objects.iam.sessions import STS_USER
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
-
-PAGE = 1_000
 
 
 async def create_bucket(
@@ -56,9 +55,11 @@ async def create_bucket(
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
+    require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
+    owner = STS_USER if caller.user.startswith(ROLE) else caller.user
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
-    documents = await access_documents(context, caller.user, ownership, acl, deadline=deadline)
+    documents = await access_documents(context, owner, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
         context.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
     topology = context.meta.view.topology()
@@ -69,7 +70,7 @@ async def create_bucket(
     )
     command = CreateBucket(
         name=bucket,
-        owner=caller.user,
+        owner=owner,
         profile=policy.profile,
         tier=policy.tier,
         criticality=policy.criticality,
@@ -82,7 +83,7 @@ async def create_bucket(
         await keep_document(context, bucket, kind, document, deadline=deadline)
     return BucketInfo(
         name=bucket,
-        owner=caller.user,
+        owner=owner,
         policy=policy,
         created_unix_ms=stamp_ms(receipt.stamp),
         compression=at_rest.compression,
@@ -173,24 +174,6 @@ async def bucket(
         require_expected_owner(caller, row)
         return bucket_info(row)
     return bucket_info(await bucket_for(context, caller, action, name, key, deadline=deadline))
-
-
-async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
-    """Reads the caller's buckets from the control group, sorted by name. An administrator gets all."""
-    if not (caller.user or caller.admin):
-        return ()
-    if caller.user:
-        require_member(context)
-    owner = "" if caller.admin else caller.user
-    found: list[BucketInfo] = []
-    after, more = "", True
-    while more:
-        query = ListBuckets(owner=owner, after=after, limit=PAGE)
-        answer = await context.meta.read(query, deadline=deadline)
-        found.extend(bucket_info(row) for row in answer.buckets)
-        more = answer.more and bool(answer.buckets)
-        after = answer.buckets[-1].name if answer.buckets else ""
-    return tuple(found)
 
 
 async def access_documents(

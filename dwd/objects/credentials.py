@@ -1,63 +1,129 @@
-"""Access keys from the local control state: authentication never leaves the node."""
+"""Finds access keys and sessions in the local control state: authentication never leaves the node."""
 
 from __future__ import annotations
 
-from dwd.base.frozen import frozen
-from dwd.meta.core.control.queries import AccessKeyAnswer
-from dwd.meta.core.control.rows import Standing
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, Entity
+from dwd.meta.core.control.rows import AccessKeyRow, Standing
+from dwd.meta.core.control.state import Part
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
+from dwd.objects.iam import sessions
+from dwd.objects.iam.policies import PolicyReader
+from dwd.objects.iam.sessions import STS_USER, Session, invalid_token
 from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
+from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
-
-
-@frozen
-class _Opened:
-    answer: AccessKeyAnswer
-    credential: Credential
+_USERS = (Part.USERS,)
 
 
 class ControlCredentials:
-    """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their rows stay the same.
+    """Implements `dwd.objects.authentication.Credentials`. It remembers what it found until a user or policy changes.
 
     `guests` are keys that the control group does not know: those of this node's running self-test.
     """
 
     def __init__(
-        self, view: ControlView, freshness: Freshness, keyring: Keyring, guests: dict[str, Credential] | None = None
+        self,
+        view: ControlView,
+        freshness: Freshness,
+        keyring: Keyring,
+        guests: dict[str, Credential] | None = None,
+        clock: Clock | None = None,
     ) -> None:
         self.guests = {} if guests is None else guests
-        self._view = view
-        self._freshness = freshness
+        self._view, self._freshness, self._clock = view, freshness, clock or SystemClock()
         self._keyring = keyring.for_purpose(PURPOSE)
-        self._opened: dict[str, _Opened] = {}
+        self._policies = PolicyReader(view)
+        self._opened: dict[tuple[str, str], tuple[int, Credential]] = {}
 
     def is_revoked(self, signature: str) -> bool:
         return is_revoked(self._view, signature)
 
     async def find(self, access_key: str) -> Credential | None:
-        """Return the credential of an access key; None when it is unknown or disabled. Raises Unavailable
-        meta.control_stale, Corrupt.
-        """
+        return await self._find(access_key, "") or self.guests.get(access_key)
+
+    async def find_session(self, access_key: str, token: str) -> Credential | None:
+        return await self._find(access_key, token) if token else None
+
+    async def _find(self, access_key: str, token: str) -> Credential | None:
         if not self._freshness.is_fresh():
             await self._freshness.ensure()
-        answer = self._view.access_key(access_key)
+        revision = self._view.revision(_USERS)
         self._freshness.require()
-        opened = self._opened.get(access_key)
-        if opened is not None and opened.answer is answer:  # the view is renewed after any change of a key or user
-            return opened.credential
+        opened = self._opened.get((access_key, token))
+        if opened is None or opened[0] != revision:
+            found = await (self._of_session(access_key, token) if token else self._of_key(access_key))
+            if found is None:
+                return None
+            if len(self._opened) >= OPENED_MAX:
+                self._opened.clear()
+            opened = self._opened[access_key, token] = revision, found
+        credential = opened[1]
+        if credential.expires_unix_ms and credential.expires_unix_ms <= self._clock.unix_ms():
+            if token:
+                raise PermissionDenied("s3.expired_token", "The provided token has expired.")
+            raise Unauthenticated("s3.invalid_access_key", "The access key has expired.")
+        return credential
+
+    async def _of_key(self, access_key: str, session: Session | None = None) -> Credential | None:
+        if self._view.access_key(access_key).key is None:  # the cache keeps guessers away from the database
+            return None
+        answer, limits, own = self._view.key_with_limits(access_key)
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
-            self._opened.pop(access_key, None)
-            return self.guests.get(access_key)
-        caller = Caller(user=user.name, access_key=access_key, admin=user.admin)
-        credential = Credential(caller=caller, secret=decrypt_secret(self._keyring, access_key, key.sealed_secret))
-        if len(self._opened) >= OPENED_MAX:
-            self._opened.clear()
-        self._opened[access_key] = _Opened(answer=answer, credential=credential)
-        return credential
+            return None
+        document = limits.get(DOCUMENT, "")
+        if session is not None and session.role:
+            caller = await self._in_role(access_key, session, session.role in Entity.ROLE.among(own), document)
+        else:
+            rights = await self._policies.of_user(own, key=document, session=session.policy if session else "")
+            caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
+        return Credential(
+            caller=caller,
+            secret=self._secret_of(key),
+            expires_unix_ms=int(limits.get(EXPIRES, 0)),
+            who=f"user/{user.name}",
+        )
+
+    async def _of_session(self, access_key: str, token: str) -> Credential:
+        sealing = self._view.access_key(sessions.sealing_key_of(token)).key
+        if sealing is None or sealing.user != STS_USER:
+            raise invalid_token()
+        session = sessions.unseal(token, access_key, self._secret_of(sealing))
+        if session.key:
+            origin = await self._of_key(session.key, session)
+            if origin is None or sessions.digest_of(origin.secret) != session.key_digest:
+                raise _revoked()
+            caller, who = origin.caller, origin.who
+        else:
+            is_trusted = session.provider in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role))
+            caller, who = await self._in_role(access_key, session, is_trusted), session.web_identity
+        return Credential(
+            caller=caller, secret=session.secret, expires_unix_ms=session.expires_unix_ms, session=session, who=who
+        )
+
+    async def _in_role(self, access_key: str, session: Session, is_trusted: bool, key_policy: str = "") -> Caller:
+        """Raises PermissionDenied unless whoever has assumed the role may still do so."""
+        if not is_trusted or self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
+            raise _revoked()
+        rights = await self._policies.of_role(session.role, key=key_policy, session=session.policy)
+        rights = replace(rights, claims={f"jwt:{name}": values for name, values in session.claims})
+        return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
+
+    def _secret_of(self, key: AccessKeyRow) -> str:
+        return decrypt_secret(self._keyring, key.access_key, key.sealed_secret)
+
+
+def _revoked() -> PermissionDenied:
+    """A token that was once valid is no guess, and must not count toward a lockout as Unauthenticated would."""
+    return PermissionDenied("s3.invalid_token", "The session has been revoked. Request a new one.")

@@ -27,7 +27,8 @@ from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
 from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 
-_SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
+WEBSITE_VERSION = 19
+_SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
 """Kinds that nodes with an earlier control version would ignore."""
 _REPLACES_VERSION = 17
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
@@ -45,6 +46,7 @@ READS = {
     "logging": Action.GET_BUCKET_LOGGING,
     "notification": Action.GET_BUCKET_NOTIFICATION,
     "tagging": Action.GET_BUCKET_TAGGING,
+    "website": Action.GET_BUCKET_WEBSITE,
 }
 """What a caller must be allowed to see a document."""
 WRITES = {
@@ -57,7 +59,9 @@ WRITES = {
     "logging": Action.PUT_BUCKET_LOGGING,
     "notification": Action.PUT_BUCKET_NOTIFICATION,
     "tagging": Action.PUT_BUCKET_TAGGING,
+    "website": Action.PUT_BUCKET_WEBSITE,
 }
+_REMOVALS = {**WRITES, "website": Action.DELETE_BUCKET_WEBSITE}
 
 
 async def document(context: Context, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
@@ -81,7 +85,7 @@ async def set_document(
     context: Context, caller: Caller, bucket: str, kind: str, document: bytes, *, deadline: float
 ) -> None:
     """Raises Unavailable while an upgrade of the cluster is under way."""
-    row = await bucket_for(context, caller, WRITES[kind], bucket, deadline=deadline)
+    row = await bucket_for(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
     await keep_document(context, row.name, kind, document, deadline=deadline)
 
 

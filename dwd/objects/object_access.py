@@ -13,12 +13,12 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import Decision, ObjectRules
+from dwd.objects.access.decide import Decision, ObjectRules, decide_on_cluster
 from dwd.objects.access.facts import NOTHING_SAID, Said
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.stored_format import decode_object
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import BucketAccess, visit
+from dwd.objects.authorisation import BucketAccess, request_of, visit
 from dwd.objects.consistency import look
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
@@ -79,6 +79,8 @@ async def explain(
     deadline: float,
 ) -> Decision:
     """What would be decided, of an object by what is there now."""
+    if action.on_cluster:
+        return decide_on_cluster(request_of(caller, action, bucket, said=said))
     row = await bucket_row(context, bucket, deadline=deadline)
     at = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
     if not action.on_objects:

@@ -21,6 +21,7 @@ from dwd.base.errors import (
 from dwd.objects import (
     attributes,
     bucket_access,
+    bucket_listing,
     buckets,
     copy,
     delete,
@@ -94,7 +95,7 @@ class ObjectService:
         self.set_bucket_at_rest = bound(buckets.set_bucket_at_rest)
         self.delete_bucket = bound(buckets.delete_bucket)
         self.bucket = bound(buckets.bucket)
-        self.buckets = bound(buckets.buckets)
+        self.buckets = bound(bucket_listing.buckets)
         self.set_versioning = bound(documents.set_versioning)
         self.document = bound(documents.document)
         self.known_document = bound(documents.known_document)

@@ -11,6 +11,7 @@ from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning
 from dwd.objects.access.facts import NO_FACTS, RequestFacts
+from dwd.objects.access.rights import Rights
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
 ANY_POLICY = Policy(profile="")
@@ -32,6 +33,8 @@ class Caller:
     """May act on every bucket, as its owner does."""
     facts: RequestFacts = field(default=NO_FACTS, compare=False, repr=False)
     """What conditions of policies ask for."""
+    rights: Rights | None = field(default=None, repr=False)
+    """None if the caller has no policies of its own."""
 
 
 @frozen

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import form, length
@@ -18,9 +20,12 @@ from dwd.meta.core.control.commands import (
     SetAccessKeyState,
     SetUserState,
 )
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, NO_NEW_BUCKETS, YES, Entity, edit_of
 from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret, new_access_key
+from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
+from dwd.objects.iam.sessions import SESSION_PREFIX, STS_USER
 
 PAGE = 1_000
 _USER_NAME = declare(
@@ -34,6 +39,22 @@ _USER_NAME = declare(
         refusal=Refusal(code="user.bad_name"),
     )
 )
+_KEY_ID = declare(
+    TextField(
+        name="key.id",
+        about="The id of an access key that is given, and not generated.",
+        rules=(
+            length(3, 128),
+            form(
+                "letters, digits and ._@+=-, starting with a letter or digit, "
+                f"but not with {SESSION_PREFIX} or {TOKEN_PREFIX}",
+                rf"(?!{SESSION_PREFIX}|{TOKEN_PREFIX})[A-Za-z0-9][A-Za-z0-9._@+=-]*",
+            ),
+        ),
+        refusal=Refusal(code="key.bad_id"),
+    )
+)
+SECRET_CHARACTERS_MIN, SECRET_CHARACTERS_MAX = 8, 128
 
 
 @frozen
@@ -42,19 +63,33 @@ class UserView:
     keys: tuple[AccessKeyRow, ...] = field(default=())
 
 
-async def create_user(context: AdminContext, name: str, *, admin: bool) -> UserView:
+async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_buckets: bool = False) -> UserView:
     """Raises InvalidArgument, AlreadyExists."""
     _USER_NAME.check(name)
+    if no_new_buckets:
+        _require_limitable(context, admin=admin)
     await context.meta.control(CreateUser(name=name, admin=admin), deadline=context.deadline())
-    return await user_view(context, name)
+    return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
 
 
-async def set_user(context: AdminContext, name: str, *, enabled: bool | None) -> UserView:
-    """Raises NotFound."""
+async def set_user(
+    context: AdminContext, name: str, *, enabled: bool | None, no_new_buckets: bool | None = None
+) -> UserView:
+    """Raises NotFound, InvalidArgument."""
+    if no_new_buckets is not None:
+        _require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
+        await iam.change(context, edit_of(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""}))
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())
     return await user_view(context, name)
+
+
+def _require_limitable(context: AdminContext, *, admin: bool) -> None:
+    iam.require_active(context)
+    if admin:
+        hint = "attach a policy that denies s3:CreateBucket instead"
+        raise InvalidArgument("user.admin", "an administrator may create buckets", hint=hint)
 
 
 async def delete_user(context: AdminContext, name: str) -> None:
@@ -85,12 +120,32 @@ async def list_users(context: AdminContext) -> list[UserView]:
     return found
 
 
-async def create_access_key(context: AdminContext, user: str) -> AccessKey:
-    """Raises NotFound, Busy."""
-    made = new_access_key()
+async def create_access_key(
+    context: AdminContext, user: str, *, given: AccessKey | None = None, expires_unix_ms: int = 0, policy: str = ""
+) -> AccessKey:
+    """Raises InvalidArgument, NotFound, AlreadyExists, Busy."""
+    if user == STS_USER:
+        raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
+    if given is not None:
+        _check_given(given)
+    if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
+        message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
+        raise InvalidArgument("key.expired", message, hint="choose a time in the future")
+    limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy)}
+    made = given or new_access_key()
     command = CreateAccessKey(access_key=made.id, user=user, sealed_secret=encrypt_secret(context.keyring(), made))
-    await context.meta.control(command, deadline=context.deadline())
+    if given or any(limits.values()):
+        await iam.change(context, edit_of(Entity.KEY, made.id, limits), key=command)
+    else:
+        await context.meta.control(command, deadline=context.deadline())
     return made
+
+
+def _check_given(key: AccessKey) -> None:
+    _KEY_ID.check(key.id)
+    if not (SECRET_CHARACTERS_MIN <= len(key.secret) <= SECRET_CHARACTERS_MAX and key.secret.isprintable()):
+        message = f"a secret must have {SECRET_CHARACTERS_MIN} to {SECRET_CHARACTERS_MAX} printable characters"
+        raise InvalidArgument("key.bad_secret", message, hint="pass both an id and a secret, or neither")
 
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:

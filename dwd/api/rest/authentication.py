@@ -14,13 +14,16 @@ from dwd.api.rest.principal import Principal
 from dwd.api.s3.core.head import RequestHead
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.rows import ApiTokenRow, Standing, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.net.keys.api_tokens import id_of, is_word_of
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.objects.access.facts import RequestFacts
+from dwd.objects.access.rights import Rights
+from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.values import Caller
 
 UNKNOWN_TOKEN = "rest.unknown_token"  # noqa: S105 - the code of an error
@@ -33,6 +36,10 @@ class Tokens(Protocol):
         """The token and the user as whom it acts. Raises Unavailable when what is known is not `fresh` enough."""
         ...
 
+    async def rights_of(self, user: str) -> Rights | None:
+        """Returns the user's policies. Call it right after `find`."""
+        ...
+
 
 class ControlTokens:
     """Implements `Tokens` over this node's copy of control."""
@@ -40,6 +47,7 @@ class ControlTokens:
     def __init__(self, view: ControlView, freshness: Freshness) -> None:
         self._view = view
         self._freshness = freshness
+        self._policies = PolicyReader(view)
 
     async def find(self, token: str, *, fresh: bool) -> tuple[ApiTokenRow | None, UserRow | None]:
         if fresh and not self._freshness.is_fresh():
@@ -49,6 +57,9 @@ class ControlTokens:
         if fresh:
             self._freshness.require()
         return row, user
+
+    async def rights_of(self, user: str) -> Rights | None:
+        return await self._policies.of_user(self._view.iam(Entity.USER, user))
 
 
 class Authenticator:
@@ -75,12 +86,14 @@ class Authenticator:
         """Returns who has the token of this id, if `word` is its secret. Raises Unauthenticated and Unavailable."""
         row, user = await self._tokens.find(token, fresh=fresh)
         row = require_in_force(word, row, user, self._clock.unix_ms())
-        return Principal(peer=bearer_of(row), caller=_caller(row, user, facts), role=row.role, scopes=row.scopes)
+        caller = _caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
+        return Principal(peer=bearer_of(row), caller=caller, role=row.role, scopes=row.scopes)
 
     async def confirm(self, principal: Principal) -> None:
         """Raises Unauthenticated unless the token is still in force, with the same rights. Raises Unavailable."""
         row, user = await self._tokens.find(principal.peer.name, fresh=True)
-        if row is None or (row.user and (user is None or user.admin != principal.caller.admin)):
+        rights = (user.admin, await self._tokens.rights_of(user.name)) if user else None
+        if row is None or (row.user and rights != (principal.caller.admin, principal.caller.rights)):
             raise Unauthenticated("rest.revoked_token", f"token {principal.peer.name} or its user has changed")
         _require_enabled(row, user, self._clock.unix_ms())
 
@@ -116,12 +129,12 @@ def bearer_of(row: ApiTokenRow) -> Peer:
     return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms)
 
 
-def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Caller:
+def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, rights: Rights | None) -> Caller:
     if not row.user:
         return OPERATOR
     if user is None:
         raise Unauthenticated("rest.revoked_token", f"the user of token {row.token} no longer exists")
-    return Caller(user=user.name, access_key=row.token, admin=user.admin, facts=facts)
+    return Caller(user=user.name, access_key=row.token, admin=user.admin, facts=facts, rights=rights)
 
 
 def _facts(head: RequestHead, sender: Sender, now_ms: int) -> RequestFacts:

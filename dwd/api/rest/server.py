@@ -38,9 +38,10 @@ from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import RequestClass
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
-from dwd.net.http.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
+from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
+from dwd.net.http.proxies import Sender
 from dwd.net.http.sockets import is_loopback
 from dwd.net.keys.api_tokens import id_in_header
 from dwd.net.middleware.chain import Middleware

@@ -18,11 +18,12 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
 from dwd.base.frozen import fast_dataclass
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.authentication import Credential, Credentials
+from dwd.objects.iam.sessions import SESSION_PREFIX
 from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, version_2_refusal
 from dwd.objects.values import Caller
 
@@ -43,7 +44,7 @@ class Authenticator:
         self._middleware = middleware
         self._credentials = credentials
         self._clock = clock
-        self._region = options.region
+        self._region = None if options.any_region else options.region
         self._domains = options.domains
         self._takes_version_2 = options.signature_v2
         self._keys = SigningKeys()
@@ -57,15 +58,12 @@ class Authenticator:
         if is_query_signed(head):
             return await self._version_2(head, sender, now_ms, request)
         if not is_signed(head):
-            await self._middleware.screen(request)
-            caller = Caller(user="", access_key="", admin=False, facts=_facts(head, sender, now_ms))
-            payload = head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD)
-            return Identity(caller=caller, payload=payload, signing=None)
+            return await self.anonymous(head, sender, request)
         claim = read_claim(head, now_seconds=now_seconds, region=self._region)
-        credential = await self._find(claim.access_key, request)
+        credential = await self._find(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
-        _proven(request, credential.caller, presigned=claim.presigned)
+        _proven(request, credential, presigned=claim.presigned)
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         return Identity(
@@ -84,6 +82,22 @@ class Authenticator:
             signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
         )
 
+    async def anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
+        """Screens the request, and takes its sender for nobody in particular."""
+        await self._middleware.screen(request)
+        caller = Caller(user="", access_key="", admin=False, facts=_facts(head, sender, self._clock.unix_ms()))
+        return Identity(caller=caller, payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signing=None)
+
+    async def authenticate_sts(self, head: RequestHead, payload: str, request: Request) -> Credential:
+        """Takes the SHA-256 of the body. SDKs sign for various regions, so any will do. Raises as `authenticate`."""
+        if not is_signed(head):
+            raise Unauthenticated("sts.unsigned", "This action requires a request signed with Signature Version 4.")
+        claim = read_claim(head, now_seconds=self._clock.unix_ms() // 1_000, region=None, sts_payload=payload)
+        credential = await self._find(claim.access_key, head.headers, request)
+        verify(head, claim, self._keys.key(credential.secret, claim.date, claim.region, claim.service))
+        _proven(request, credential, presigned=claim.presigned)
+        return credential
+
     async def authenticate_form(self, fields: Mapping[str, str], nobody: Caller, request: Request) -> Caller:
         """Who signed the policy of an upload form; `nobody`, who sent it, where it is not signed. Raises as
         `authenticate` does.
@@ -93,19 +107,19 @@ class Authenticator:
             return nobody
         if not claim.date:
             self._allow_version_2(request)
-        credential = await self._find(claim.access_key, request)
+        credential = await self._find(claim.access_key, fields, request)
         verify_form(claim, fields["policy"], secret=credential.secret)
-        _proven(request, credential.caller, presigned=True)
+        _proven(request, credential, presigned=True)
         version = ALGORITHM if claim.date else "AWS"
         return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
 
     async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._allow_version_2(request)
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
-        credential = await self._find(claim.access_key, request)
+        credential = await self._find(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
-        _proven(request, credential.caller, presigned=True)
+        _proven(request, credential, presigned=True)
         facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
 
@@ -115,25 +129,33 @@ class Authenticator:
         if not self._takes_version_2:
             raise version_2_refusal()
 
-    async def _find(self, access_key: str, request: Request) -> Credential:
+    async def _find(self, access_key: str, fields: Mapping[str, str], request: Request) -> Credential:
         request.credential, request.who = access_key[:128], ""
         await self._middleware.screen(request)
-        credential = await self._credentials.find(access_key)
+        if access_key.startswith(SESSION_PREFIX):
+            credential = await self._credentials.find_session(access_key, fields.get("x-amz-security-token", ""))
+        else:
+            credential = await self._credentials.find(access_key)
         if credential is None:
             raise Unauthenticated(
                 "s3.invalid_access_key",
                 "The AWS Access Key Id you provided does not exist in our records.",
                 a_w_s_access_key_id=access_key[:128],
             )
+        if credential.session is not None:  # lockouts and grants of a key hold for its sessions too
+            request.credential, request.notes = credential.caller.access_key, credential.session.describe(access_key)
+            await self._middleware.screen(request)
         return credential
 
 
-def _proven(request: Request, caller: Caller, *, presigned: bool) -> None:
-    request.who, request.role, request.presigned = f"user/{caller.user}", "admin" if caller.admin else "user", presigned
+def _proven(request: Request, credential: Credential, *, presigned: bool) -> None:
+    caller = credential.caller
+    request.who = credential.who or f"user/{caller.user}"
+    request.role, request.presigned = "admin" if caller.admin else "user", presigned
 
 
 def _caller(found: Caller, facts: RequestFacts) -> Caller:
-    return Caller(user=found.user, access_key=found.access_key, admin=found.admin, facts=facts)
+    return Caller(user=found.user, access_key=found.access_key, admin=found.admin, facts=facts, rights=found.rights)
 
 
 def _facts(
@@ -142,6 +164,7 @@ def _facts(
     return RequestFacts(
         address=sender.address,
         tls_version=sender.tls_version,
+        proxy_tls=sender.proxy_tls,
         headers=head.headers,
         query=head.query,
         unix_ms=now_ms,

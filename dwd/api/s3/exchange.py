@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource, UploadBody
@@ -29,8 +29,12 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 from dwd.runtime.turns import in_turns
 
+if TYPE_CHECKING:
+    from dwd.objects.iam.issuer import SessionIssuer
+
 XML_TYPE = "application/xml"
 Document = TypeVar("Document")
+LoadIssuer = Callable[[], Awaitable["SessionIssuer"]]
 
 
 @fast_dataclass
@@ -50,6 +54,7 @@ class Exchange:
     executor: Executor | None
     middleware: Middleware
     request: Request
+    issuer: LoadIssuer | None = None
 
     @property
     def caller(self) -> Caller:
@@ -112,14 +117,18 @@ class Exchange:
         await self.objects.set_document(self.caller, self.head.bucket, kind, document, deadline=self.deadline())
 
     @property
+    def has_tls(self) -> bool:
+        """Whether the client has used TLS, to this node or to a trusted proxy."""
+        return bool(self.request.tls_version) or self.caller.facts.proxy_tls
+
+    @property
     def secure(self) -> bool:
         """Whether a client may send a key of its own. A listener with TLS may take plain connections too."""
-        return bool(self.request.tls_version) or self.options.customer_keys_over_http
+        return self.has_tls or self.options.customer_keys_over_http
 
     def url_of(self, key: str) -> str:
         """Returns the URL at which this client finds an object of the request's bucket."""
-        tls = bool(self.request.tls_version)
-        return object_url(self.head.headers, self.head.bucket, key, domains=self.options.domains, tls=tls)
+        return object_url(self.head.headers, self.head.bucket, key, domains=self.options.domains, tls=self.has_tls)
 
     def deadline(self, transfer_bytes: int = 0) -> float:
         """When an operation that moves so many bytes must be done, on the monotonic clock."""

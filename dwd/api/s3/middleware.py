@@ -14,7 +14,13 @@ from dwd.net.middleware.current import WRITING, serving
 from dwd.net.middleware.request import Effect, Interface, Request
 
 _NAMED = {
-    Effect.LOOK: (Operation.DELETE_OBJECTS, Operation.PREFLIGHT, Operation.LIST_BUCKETS, Operation.HEAD_BUCKET),
+    Effect.LOOK: (
+        Operation.DELETE_OBJECTS,
+        Operation.PREFLIGHT,
+        Operation.LIST_BUCKETS,
+        Operation.HEAD_BUCKET,
+        Operation.STS,
+    ),
     Effect.LIST: (
         Operation.LIST_OBJECTS,
         Operation.LIST_OBJECTS_V2,

@@ -9,6 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
+from dwd.net.http.proxies import TrustedProxies
 
 
 @frozen
@@ -19,8 +20,13 @@ class GatewayOptions:
     port: int = 7480
     """0 takes a free one."""
     region: str = "us-east-1"
+    any_region: bool = False
+    """Whether signatures may name another region."""
     domains: tuple[str, ...] = ()
     """Lower-case domains under which bucket names are host names; none means path-style only."""
+    website_domain: str = ""
+    """The domain under which bucket names are the host names of websites."""
+    proxies: TrustedProxies | None = None
     tls: ssl.SSLContext | None = None
     plain_too: bool = False
     """With `tls`, plain HTTP is taken on the same port."""

@@ -24,13 +24,14 @@ from dwd.api.s3 import native_crc64, telemetry
 from dwd.api.s3.access_logs import AccessLogs, access_of
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
-from dwd.api.s3.core.head import RequestHead, check_headers, parse_head
+from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, website_head
 from dwd.api.s3.core.object_headers import check_offered
 from dwd.api.s3.core.query_headers import with_query_headers
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import preflight, with_cors
-from dwd.api.s3.errors import error_document, error_headers, s3_error
-from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply
+from dwd.api.s3.error_replies import error_reply
+from dwd.api.s3.errors import error_document, s3_error
+from dwd.api.s3.exchange import XML_TYPE, Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import request_of, run_request
 from dwd.api.s3.operations.table import HANDLERS
@@ -39,6 +40,7 @@ from dwd.api.s3.overload import OverloadQueue
 from dwd.api.s3.redirects import redirection
 from dwd.api.s3.reply_writer import send
 from dwd.api.s3.socket_body import SocketBody
+from dwd.api.s3.sockets import s3_sockets
 from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
@@ -49,7 +51,6 @@ from dwd.net.http.drain import drain
 from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter, grouped
 from dwd.net.http.listener import Listener
-from dwd.net.http.sockets import listening_sockets
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credentials
@@ -101,6 +102,7 @@ class S3Server:
         """Says whether the node is failed over, or stopping."""
         self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
+        self.issuer: LoadIssuer | None = None
         self.meter = SloMeter()
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
@@ -148,6 +150,7 @@ class S3Server:
             plain_too=options.plain_too,
             backlog=options.backlog,
             refusal=self._turned_away(),
+            proxies=options.proxies,
         )
         listener.start_on(sockets)
         self._listener = listener
@@ -168,8 +171,9 @@ class S3Server:
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
-        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=sender_of(request))
-        headers = joined_headers(request)
+        headers, sender, proxies = joined_headers(request), sender_of(request), self._options.proxies
+        client = sender if proxies is None else proxies.client_of(sender, headers)
+        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=client)
         body = SocketBody(
             request,
             expects_continue=headers.get("expect", "").lower() == "100-continue",
@@ -252,11 +256,12 @@ class S3Server:
             return self._refuse(error, target, record)
 
     async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        head = parse_head(record.method, target, headers, self._options.domains)
+        site = website_head(record.method, target, headers, self._options.website_domain)
+        head = site or parse_head(record.method, target, headers, self._options.domains)
         record.bucket, record.key = head.bucket[:64], head.key
         if head.pairs:
             head = with_query_headers(head)
-        operation = route(head)
+        operation = route(head) if site is None or head.method == "OPTIONS" else Operation.WEBSITE
         record.head, record.operation = head, operation.value
         if self._main_server is not None and self._main_server.is_needed(head, operation):
             return await self._main_server.carry_out(target, headers, body, record)
@@ -282,7 +287,8 @@ class S3Server:
         request: Request,
         identity: Identity | None,
     ) -> Reply:
-        identity = identity or await self._authenticator.authenticate(head, record.sender, request)
+        identify = self._authenticator.anonymous if operation is Operation.STS else self._authenticator.authenticate
+        identity = identity or await identify(head, record.sender, request)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
             try:
@@ -296,7 +302,9 @@ class S3Server:
             KEY.check(head.key)
         check_headers(head.headers)
         check_offered(head.headers)
-        if operation is not Operation.POST_OBJECT:  # only the form says who sends what
+        if (
+            operation is not Operation.POST_OBJECT and operation is not Operation.STS
+        ):  # there the form says who sends what
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
             return await self.other_regions.forward(home, head, body, record)
@@ -313,6 +321,7 @@ class S3Server:
             executor=self._executor,
             middleware=self._middleware,
             request=request,
+            issuer=self.issuer,
         )
         try:
             return await HANDLERS[operation](exchange)
@@ -328,14 +337,8 @@ class S3Server:
             raise error
 
     def _refuse(self, error: DwError, target: str, record: AccessRecord) -> Reply:
-        answer = s3_error(error)
-        record.error, record.s3_error = error.code, answer.code
         self._refusals.note(error, caller=record.caller, request=record.request_id)
-        resource = target.partition("?")[0]
-        document = error_document(error, answer, resource=resource, request_id=record.request_id)
-        return Reply(
-            status=answer.status, headers={"Content-Type": XML_TYPE, **error_headers(error, answer)}, body=document
-        )
+        return error_reply(error, target, record)
 
     def _malformed(self) -> web.StreamResponse:
         """Of bytes that are not HTTP, or whose head is over the limits."""
@@ -377,15 +380,3 @@ def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
         )
     if size > options.gate.head_bytes_max:
         raise InvalidArgument("s3.bad_http", "The request headers are too large.")
-
-
-async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
-    """Listen as `listening_sockets` does. Raises Unavailable gateway.cannot_listen."""
-    try:
-        return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
-    except OSError as error:
-        raise Unavailable(
-            "gateway.cannot_listen",
-            f"cannot listen on {options.host}:{options.port}: {error.strerror}",
-            hint="check whether another process uses the port, or change the S3 port in the configuration",
-        ) from error

@@ -12,7 +12,7 @@ from dwd.api.s3.core.routing import Operation
 from dwd.base.clock import Clock
 from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import RequestClass
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.objects.access.facts import RequestFacts
 from dwd.runtime.observability import metrics, sampling
 from dwd.runtime.observability.busiest import BUCKETS

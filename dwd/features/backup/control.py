@@ -19,12 +19,14 @@ from dwd.features.backup.core.saved_control import (
     SavedAccessKey,
     SavedBucket,
     SavedControl,
+    SavedEntity,
     SavedRecord,
     SavedRecords,
     SavedRemote,
     SavedUser,
 )
 from dwd.meta.core.control.commands import Holder
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing, UserRow
@@ -66,6 +68,7 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _tokens(dr)]),
         users=tuple([user async for user in _users(dr)]),
+        entities=tuple(await in_turns(collect(_entities(view), BUCKETS_A_TURN))),
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
@@ -154,16 +157,28 @@ async def _users(dr: DrContext) -> AsyncIterator[SavedUser]:
 async def _user(dr: DrContext, row: UserRow) -> SavedUser:
     ring = dr.ring.for_purpose(access_keys.PURPOSE)
     found = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
+    view = dr.meta.view
+    if any(view.access_key(key.access_key).key is None for key in found.keys):  # else a new key would lack its limits
+        await dr.meta.refresh_view(deadline=dr.deadline())
     keys = tuple(
         SavedAccessKey(
             access_key=key.access_key,
             secret=ring.open(key.sealed_secret, context=access_keys.context_of(key.access_key)),
             standing=key.standing,
+            iam=tuple(view.iam(Entity.KEY, key.access_key).items()),
         )
         for key in found.keys
+        if view.access_key(key.access_key).key is not None
     )
-    quota = dr.meta.view.quota(Holder.USER, row.name)
-    return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys)
+    quota, iam = view.quota(Holder.USER, row.name), tuple(view.iam(Entity.USER, row.name).items())
+    return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys, iam=iam)
+
+
+def _entities(view: ControlView) -> Iterator[SavedEntity]:
+    for kind in Entity:
+        for name in view.iam_names(kind):
+            if attributes := view.iam(kind, name):
+                yield SavedEntity(kind=kind, name=name, iam=tuple(attributes.items()))
 
 
 async def _tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.units import first_few
 from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
 from dwd.features.audit.retention.archive import VAULT_KIND, ArchiveState
 from dwd.features.backup.capture import deleted_buckets
@@ -14,6 +15,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore import attempts
 from dwd.features.upgrade.ports import Downgrader
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.deleted_keys import KIND as DELETED_KEYS
@@ -29,6 +31,10 @@ class RollbackGuard:
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         lines = await self.migrations.way_back(version)
+        if version < IAM_VERSION and (entities := self.dr.meta.view.iam_entities()):
+            message = f"earlier releases would ignore the access settings of {first_few(entities)}"
+            hint = "delete the policies, groups, roles, providers and limited keys, and reset the users' settings"
+            raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
         if version >= RENEWAL_VERSION:
             return lines
         if barred := [why async for why in self._unreadable()]:

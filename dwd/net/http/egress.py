@@ -18,6 +18,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 import aiohttp
@@ -118,13 +119,21 @@ async def connected(host: str, port: int, reach: EgressPolicy) -> socket.socket:
 
 
 @asynccontextmanager
-async def posted(
-    url: str, body: bytes, *, headers: Mapping[str, str], reach: EgressPolicy, authority: bytes = b"", seconds: float
+async def requested(
+    method: str,
+    url: str,
+    body: bytes | None = None,
+    *,
+    headers: Mapping[str, str] | None = None,
+    reach: EgressPolicy,
+    authority: bytes = b"",
+    seconds: float,
 ) -> AsyncIterator[aiohttp.ClientResponse]:
-    """Posts on a connection of its own. `seconds` bounds everything, also the caller's reading of the answer.
+    """Sends a request on a connection of its own. `seconds` bounds everything, also the reading of the answer.
 
     `authority` (PEM) replaces the system's. Raises as `permitted_addresses` does.
     """
+    sent = {"Accept-Encoding": "identity", **(headers or {})}
     try:
         async with asyncio.timeout(seconds):
             target = URL(url)
@@ -133,14 +142,15 @@ async def posted(
             connector = aiohttp.TCPConnector(resolver=_Pinned(addresses), use_dns_cache=False, ssl=tls)
             async with (
                 aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
-                session.post(
-                    target, data=body, headers={"Accept-Encoding": "identity", **headers}, allow_redirects=False
-                ) as answer,
+                session.request(method, target, data=body, headers=sent, allow_redirects=False) as answer,
             ):
                 yield answer
     except HTTP_FAILURES as error:
         # The cause is dropped: aiohttp's errors hold the URL and the headers.
         raise Unavailable("outgoing.failed", failure_of(error, seconds)) from None
+
+
+posted = partial(requested, "POST")
 
 
 def failure_of(error: Exception, seconds: float) -> str:

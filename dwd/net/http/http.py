@@ -10,6 +10,7 @@ import asyncio
 import socket
 import struct
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any
 
@@ -20,6 +21,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.units import KIB
 from dwd.net.http.limiter import Permit
 from dwd.net.http.protocol import GuardedProtocol, announced
+from dwd.net.http.proxies import Sender
 
 DRAIN_BYTES_MAX = 256 * KIB
 """A refused body up to this size is read and dropped to keep the connection; a larger one costs the connection."""
@@ -99,8 +101,8 @@ class _Protocol(GuardedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         name, tls = transport.get_extra_info("peername"), transport.get_extra_info("ssl_object")
-        self.sender = Sender(
-            address=name[0] if isinstance(name, tuple) else "",
+        self.sender = replace(
+            self._place.proxied or Sender(address=name[0] if isinstance(name, tuple) else ""),
             tls_version=(tls.version() or "").removeprefix("TLSv") if tls is not None else "",
         )
         super().connection_made(transport)
@@ -117,16 +119,6 @@ class _Protocol(GuardedProtocol):
             # Another answer now would be taken for the rest of the one that was begun.
             raise ConnectionResetError("the response has already started")
         return self._malformed()
-
-
-@frozen
-class Sender:
-    """The other end of a connection."""
-
-    address: str = ""
-    """The address without its port."""
-    tls_version: str = ""
-    """1.3; empty for plain HTTP."""
 
 
 def sender_of(request: web.BaseRequest) -> Sender:

@@ -23,6 +23,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
+from dwd.net.http.proxies import Sender
 from dwd.runtime.observability.metrics import Audience, counter
 
 _REFUSED = counter(
@@ -64,7 +65,7 @@ class ConnectionLimits:
 class Permit:
     """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
 
-    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "left", "since")
+    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "left", "proxied", "since")
 
     def __init__(self, gate: ConnectionLimiter, address: str, cut: Callable[[str], None], since: float) -> None:
         self._gate = gate
@@ -78,6 +79,8 @@ class Permit:
         self.held = 0
         """Bytes received that no request has taken yet."""
         self.left = False
+        self.proxied: Sender | None = None
+        """The client that the connection's PROXY header names."""
 
     def received(self, size: int) -> None:
         """Counts bytes of heads that no request has consumed yet."""
@@ -125,11 +128,14 @@ class ConnectionLimiter:
         self._heads: OrderedDict[int, Permit] = OrderedDict()
         """Unfinished heads, the oldest first."""
 
-    def enter(self, address: str, cut: Callable[[str], None]) -> Permit | None:
-        """Returns a permit for a connection from the address, or None if it must be refused."""
+    def enter(self, address: str, cut: Callable[[str], None], *, is_proxy: bool = False) -> Permit | None:
+        """Returns a permit for a connection from the address, or None if it must be refused.
+
+        A proxy stands for many clients, so only the total limits it.
+        """
         key = grouped(address)
         found = self._addresses.get(key)
-        if found is not None and found.count >= self.limits.per_address:
+        if found is not None and not is_proxy and found.count >= self.limits.per_address:
             if not self._make_room(found):
                 _REFUSED.add(1, listener=self.name)
                 return None

@@ -22,6 +22,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
+from dwd.net.http.proxies import TrustedProxies, read_proxy_header
 from dwd.net.http.sockets import listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -80,7 +81,9 @@ class Listener:
         plain_too: bool = False,
         backlog: int = 1_024,
         refusal: bytes = b"",
+        proxies: TrustedProxies | None = None,
     ) -> None:
+        self._proxies = proxies
         self._gate, self._make, self._clock = gate, make, clock
         self._host, self._port, self._backlog = host, port, backlog
         self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
@@ -167,16 +170,21 @@ class Listener:
     def _admit(self, accepted: socket.socket, address: str) -> None:
         accepted.setblocking(False)
         connecting = _Connecting(accepted)
-        place = self._gate.enter(address, connecting.cut)
+        proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
+        place = self._gate.enter(address, connecting.cut, is_proxy=proxies is not None)
         if place is None:
             self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
             self._close_in_order(accepted)
             return
-        connecting.task = self._tasks.spawn(self._connect(accepted, place), name="connect")
+        has_header = proxies is not None and proxies.proxy_protocol
+        connecting.task = self._tasks.spawn(self._connect(accepted, place, has_header=has_header), name="connect")
 
-    async def _connect(self, accepted: socket.socket, place: Permit) -> None:
+    async def _connect(self, accepted: socket.socket, place: Permit, *, has_header: bool) -> None:
         tls = self._tls
         try:
+            if has_header:
+                async with asyncio.timeout(HANDSHAKE_SECONDS):
+                    place.proxied = await read_proxy_header(accepted)
             if tls is not None and self._plain_too and await _first_byte(accepted) != TLS_HANDSHAKE:
                 tls = None
             make = partial(self._make, place)
@@ -190,7 +198,9 @@ class Listener:
                     ssl_handshake_timeout=HANDSHAKE_SECONDS,
                     ssl_shutdown_timeout=SHUTDOWN_SECONDS,
                 )
-        except (OSError, asyncio.CancelledError):  # the handshake failed, or its time was over: nobody is there
+        except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
+            if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
+                self._say("rejecting a trusted proxy that sends no PROXY header", address=place.address)
             place.leave()
             accepted.close()
             return

@@ -138,6 +138,7 @@ def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     yield from _certificates(settings)
     yield from _sizes(settings)
     yield from _advisories(settings.advisories)
+    yield from _s3(settings.s3)
 
 
 def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
@@ -151,6 +152,13 @@ def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
                 message=f"{address} is reserved for the supervisor, {SUPERVISOR_PORT_OFFSET} ports above listen.grpc",
                 hint=f"use another port for {name}, and open it in the firewall",
             )
+
+
+def _s3(told: S3) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    if told.proxy_protocol and not told.trusted_proxies:
+        yield _fault(("s3.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
+    if told.website_domain and f".{told.domain}".endswith(f".{told.website_domain}"):
+        yield _fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
 
 
 def _advisories(told: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:

@@ -19,7 +19,7 @@ from dwd.base.slo.meter import Count
 from dwd.base.slo.objectives import Objective
 from dwd.blocks.reports import Report
 from dwd.meta.core.load_sketch import Traffic
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.config.settings import Settings

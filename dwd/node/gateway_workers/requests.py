@@ -17,7 +17,7 @@ BATCH_MAX = 500
 SAMPLE_EVERY = 4
 _FIELDS = (
     *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
-    *("presigned", "size", "code", "refused", "unproven"),
+    *("presigned", "size", "code", "refused", "unproven", "notes"),
 )
 _values = attrgetter(*_FIELDS)
 

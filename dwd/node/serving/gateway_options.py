@@ -9,6 +9,7 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.base.units import KIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
+from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.node.config.settings import Settings
 
@@ -21,12 +22,15 @@ def gateway_options(
 ) -> GatewayOptions:
     """Returns the options of one of `among` processes, which share the node's connections and requests equally."""
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
-    version_2 = settings.s3.signature_v2
+    version_2, proxies = settings.s3.signature_v2, settings.s3.trusted_proxies
     return GatewayOptions(
         host=settings.listen.s3.host,
         port=settings.listen.s3.port,
         region=settings.s3.region,
+        any_region=settings.s3.any_region,
         domains=(settings.s3.domain,) if settings.s3.domain else (),
+        website_domain=settings.s3.website_domain,
+        proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,
         tls=tls.context if tls else None,
         plain_too=settings.tls.s3_plain_too,
         gate=_gate(settings, connections, among),

@@ -12,7 +12,8 @@ from dwd.api.admin.scopes import require_scope
 from dwd.api.points import LISTENERS
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.options import GatewayOptions
-from dwd.api.s3.server import S3Server, s3_sockets
+from dwd.api.s3.server import S3Server
+from dwd.api.s3.sockets import s3_sockets
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.rpc.server import FragmentServer
@@ -38,6 +39,7 @@ from dwd.node.serving.rest import rest_server
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.node.serving.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
+from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.observability.health import Health
@@ -103,11 +105,15 @@ class Listeners:
 
 def _s3_server(background: Background, context: FeatureContext, options: GatewayOptions) -> S3Server:
     node_context, meta = background.node_context, context.meta
-    credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring)
+    credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring, clock=node_context.clock)
     server = S3Server(background.objects, credentials, node_context.clock, options, middleware=node_context.middleware)
     forwarding = background.regions.forwarding
     server.other_regions, forwarding.carry_out = forwarding, server.carry_out
+    server.issuer = partial(context.build, "dwd.node.serving.sts:session_issuer")
+    key_uses = KeyUseRecorder(meta, node_context.clock)
+    node_context.middleware.observers.append(key_uses.observe)
     background.workers.add(server.logs)
+    background.workers.add(key_uses)
     context.components.update({S3Server: server, ControlCredentials: credentials})
     return server
 

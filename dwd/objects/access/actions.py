@@ -17,6 +17,8 @@ _PREFIX = "s3:"
 class Action(Enum):
     """What it acts on, and its name in policies."""
 
+    CREATE_BUCKET = "cluster:CreateBucket"
+    LIST_ALL_MY_BUCKETS = "cluster:ListAllMyBuckets"
     CREATE_BUCKET_METADATA_TABLE_CONFIGURATION = "bucket:CreateBucketMetadataTableConfiguration"
     DELETE_BUCKET = "bucket:DeleteBucket"
     DELETE_BUCKET_METADATA_TABLE_CONFIGURATION = "bucket:DeleteBucketMetadataTableConfiguration"
@@ -131,6 +133,11 @@ class Action(Enum):
     def on_objects(self) -> bool:
         """Whether its resource is an object, not the bucket."""
         return self.value.startswith("object:")
+
+    @property
+    def on_cluster(self) -> bool:
+        """Whether it concerns no bucket that exists, so that no bucket policy can speak of it."""
+        return self.value.startswith("cluster:")
 
 
 _BY_LABEL = {action.label.lower(): action for action in Action}

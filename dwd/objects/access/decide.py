@@ -1,8 +1,10 @@
 """The one decision on a request: policy, ownership, access control lists and the block on public access together.
 
-In this order: the owner may always handle the bucket's policy, so that no policy locks everybody out; what the policy
+In this order: what the caller's own policies deny is denied, and so is what the policy of its key or session does not
+allow; the owner may always handle the bucket's policy, so that no policy locks everybody out; what the policy
 denies is denied, to the owner too; a bucket that keeps out the public lets nobody else in while its policy is public;
-owners may do everything; then what the policy or a list allows. Nothing else is allowed.
+what the caller's own policies allow is allowed even then; owners may do everything;
+then what the policy or a list allows. Nothing else is allowed.
 
 A policy allows nothing on objects that belong to somebody else than the bucket's owner, and that owner may delete such
 objects but not read them.
@@ -27,11 +29,16 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.public import NOTHING_BLOCKED, PublicAccessBlock
+from dwd.objects.access.rights import Rights
 
 
 class Reason(Enum):
     """What settled it, for people."""
 
+    IDENTITY_DENIES = "a policy of the caller denies it"
+    OUTSIDE_LIMIT = "the policy of the key or session does not allow it"
+    IDENTITY_ALLOWS = "a policy of the caller allows it"
+    EVERY_USER = "every user may do this"
     KEEPS_POLICY = "the bucket owner can always read, replace and delete the bucket policy"
     POLICY_DENIES = "the bucket policy denies it"
     KEPT_PRIVATE = "the bucket policy is public, so the public access block restricts access to the owner"
@@ -87,6 +94,7 @@ class Request:
     bucket: str
     key: str | None = None
     found: ObjectRules | None = None
+    rights: Rights | None = None
 
     @property
     def resource(self) -> str:
@@ -109,13 +117,50 @@ def decide(request: Request, rules: BucketRules) -> Decision:
     """Raises InvalidArgument access.value_too_long."""
     principal = request.principal
     owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
+    if request.rights is not None and (refusal := _own_refusal(request, request.rights)):
+        return refusal
     if owns and request.action in _KEEPING_POLICY:
         return Decision(allowed=True, reason=Reason.KEEPS_POLICY)
     decision = _refusal(request, rules, owns=owns) or _permission(request, rules, owns=owns)
-    if rules.policy is None or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
+    if not decision.allowed and decision.reason is not Reason.POLICY_DENIES:
+        decision = _own_permission(request) or decision
+    has_policies = rules.policy is not None or request.rights is not None
+    if not has_policies or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
         return decision
     original = original_key(request.key)
     return decision if original is None else decide(replace(request, key=original), rules)
+
+
+def decide_on_cluster(request: Request) -> Decision:
+    """Decides an action that concerns no existing bucket."""
+    rights = request.rights
+    if rights is not None and (refusal := _own_refusal(request, rights)):
+        return refusal
+    if request.principal.admin:
+        return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
+    if request.principal.user and (
+        rights is None or rights.creates_buckets or request.action is not Action.CREATE_BUCKET
+    ):
+        return Decision(allowed=True, reason=Reason.EVERY_USER)
+    return _own_permission(request) or Decision(allowed=False, reason=Reason.NOT_ALLOWED)
+
+
+def _own_refusal(request: Request, rights: Rights) -> Decision | None:
+    """Returns the refusal by the caller's own policies, if there is one. No bucket can overrule it."""
+    asked = request.action, request.principal, request.resource, request.context
+    for policy in (rights.attached, *rights.limits):
+        if denied := policy.denial(*asked):
+            return Decision(allowed=False, reason=Reason.IDENTITY_DENIES, statement=denied.label)
+    if any(limit.permission(*asked) is None for limit in rights.limits):
+        return Decision(allowed=False, reason=Reason.OUTSIDE_LIMIT)
+    return None
+
+
+def _own_permission(request: Request) -> Decision | None:
+    if request.rights is None:
+        return None
+    allowed = request.rights.attached.permission(request.action, request.principal, request.resource, request.context)
+    return Decision(allowed=True, reason=Reason.IDENTITY_ALLOWS, statement=allowed.label) if allowed else None
 
 
 def _refusal(request: Request, rules: BucketRules, *, owns: bool) -> Decision | None:

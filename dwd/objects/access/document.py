@@ -21,7 +21,7 @@ from dwd.objects.access.keys import goes_with
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed
-from dwd.objects.access.principals import read_principals
+from dwd.objects.access.principals import EVERYONE, read_principals
 from dwd.objects.access.texts import match_of
 
 VERSIONS = ("2008-10-17", "2012-10-17")
@@ -61,8 +61,11 @@ class PolicyField:
 declare(PolicyField())
 
 
-def read_policy(data: bytes, bucket: str) -> Work[Policy]:
-    """The policy of a bucket, a statement at a time. Raises InvalidArgument access.malformed_policy."""
+def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+    """Reads the policy of a bucket, a statement at a time. Raises InvalidArgument access.malformed_policy.
+
+    Without a bucket it is an identity policy, which names no principal and may name any bucket.
+    """
     require_size(len(data))
     fields = _parse(data)
     _refuse_unknown(fields, _FIELDS)
@@ -126,7 +129,7 @@ def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return found
 
 
-def _read_statement(given: dict[str, object], number: int, bucket: str, *, variables: bool) -> Statement:
+def _read_statement(given: dict[str, object], number: int, bucket: str | None, *, variables: bool) -> Statement:
     _refuse_unknown(given, _STATEMENT_FIELDS)
     effect = given.get("Effect")
     if effect is None:
@@ -134,7 +137,10 @@ def _read_statement(given: dict[str, object], number: int, bucket: str, *, varia
     if effect not in ("Allow", "Deny"):
         raise malformed(PolicyRule.GRAMMAR, f"Invalid effect: {str(effect)[:128]}")
     allows = effect == "Allow"
-    principals, others = _either(given, "Principal")
+    if bucket is None and given.keys() & {"Principal", "NotPrincipal"}:
+        hint = "remove Principal: the policy applies to whoever it is attached to"
+        raise malformed(PolicyRule.PRINCIPAL, "Policy document should not specify a principal", hint=hint)
+    principals, others = (EVERYONE, False) if bucket is None else _either(given, "Principal")
     if allows and others:
         raise malformed(
             PolicyRule.PRINCIPAL,
@@ -147,7 +153,9 @@ def _read_statement(given: dict[str, object], number: int, bucket: str, *, varia
     wanted, other_resources = _either(given, "Resource")
     resources = tuple(_resource(text, bucket) for text in _texts(wanted, "resource"))
     conditions = tuple(_read_conditions(given.get("Condition"), variables=variables))
-    if not other_actions:
+    if bucket is not None:
+        named = [frozenset(one for one in each if not one.on_cluster) for each in named]
+    if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an idle permission
         _refuse_idle(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
@@ -166,12 +174,16 @@ def _read_statement(given: dict[str, object], number: int, bucket: str, *, varia
     )
 
 
-def _resource(text: str, bucket: str) -> str:
+def _resource(text: str, bucket: str | None) -> str:
     """What stands behind `arn:aws:s3:::`. Raises where that is neither the bucket nor something in it."""
     name = text.removeprefix(_ARN)
+    if bucket is None and (text == "*" or text != name != ""):
+        return name
     start = _OPEN.split(name, maxsplit=1)[0]
-    possible = (start != name or len(name) >= len(bucket)) and all(
-        wanted in {found, "?"} for wanted, found in zip(start, f"{bucket}/", strict=False)
+    possible = (
+        bucket is not None
+        and (start != name or len(name) >= len(bucket))
+        and all(wanted in {found, "?"} for wanted, found in zip(start, f"{bucket}/", strict=False))
     )
     if name == text or not possible:
         raise malformed(PolicyRule.RESOURCE, "Policy has invalid resource", resource=text[:128])

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, unquote_plus
 from dwd.base.frozen import fast_dataclass
 from dwd.base.units import DAY_MS
 from dwd.objects.access.context import Context
-from dwd.objects.access.principals import Principal, user_arn
+from dwd.objects.access.principals import ROLE, Principal, user_arn
 from dwd.objects.access.values import read_date
 
 
@@ -26,6 +26,8 @@ class RequestFacts:
     """Of the client, without its port."""
     tls_version: str = ""
     """1.3; empty for plain HTTP."""
+    proxy_tls: bool = False
+    """A trusted proxy says that the client has used TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     unix_ms: int = 0
@@ -126,6 +128,12 @@ def _copy_source(header: str) -> str:
     return unquote_plus(path + mark + version.partition("&")[0]).removeprefix("/")
 
 
+def _type_of(principal: Principal) -> str:
+    if principal.user:
+        return "AssumedRole" if principal.user.startswith(ROLE) else "User"
+    return "Service" if principal.service else "Anonymous"
+
+
 def _one(value: str) -> tuple[str, ...]:
     return (value,) if value else ()
 
@@ -139,15 +147,15 @@ _OF_PRINCIPAL: dict[str, Callable[[Principal], str]] = {
     "aws:principalarn": lambda one: user_arn(one.user) if one.user else "",
     "aws:principalisawsservice": lambda one: "true" if one.service else "false",
     "aws:principalservicename": lambda one: one.service,
-    "aws:principaltype": lambda one: "User" if one.user else "Service" if one.service else "Anonymous",
+    "aws:principaltype": _type_of,
     "aws:userid": lambda one: one.user,
-    "aws:username": lambda one: one.user,
+    "aws:username": lambda one: "" if one.user.startswith(ROLE) else one.user,
 }
 _OF_REQUEST: dict[str, Callable[[RequestFacts], str]] = {
     "aws:currenttime": lambda one: datetime.fromtimestamp(one.unix_ms / 1_000, UTC).isoformat(),
     "aws:epochtime": lambda one: str(one.unix_ms // 1_000),
     "aws:referer": lambda one: one.headers.get("referer", ""),
-    "aws:securetransport": lambda one: "true" if one.tls_version else "false",
+    "aws:securetransport": lambda one: "true" if one.tls_version or one.proxy_tls else "false",
     "aws:sourceip": lambda one: one.address,
     "aws:useragent": lambda one: one.headers.get("user-agent", ""),
     "s3:authtype": lambda one: one.auth_type,

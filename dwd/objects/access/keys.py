@@ -57,6 +57,8 @@ _GLOBAL = frozenset(
         "username",
     )
 )
+CLAIMS = frozenset({"aud", "azp", "client_id", "email", "groups", "iss", "preferred_username", "sub", "upn"})
+"""The claims of an OIDC token that its session keeps. Policies name them as MinIO does, like `jwt:sub`."""
 _TAGGED = ("principaltag/", "requesttag/", "resourcetag/")
 _EVERY_REQUEST = frozenset(
     name.lower()
@@ -140,6 +142,8 @@ def is_known_key(key: str) -> bool:
     service, _, name = key.partition(":")
     if service == "aws":
         return name in _GLOBAL or name.startswith(_TAGGED)
+    if service == "jwt":
+        return name in CLAIMS
     tagged, slash, tag = name.partition("/")
     known = name in _EVERY_REQUEST or name in _OF_ACTIONS or (tagged in _TAGS_OF_ACTIONS and bool(slash and tag))
     return service == "s3" and known
@@ -148,7 +152,7 @@ def is_known_key(key: str) -> bool:
 def goes_with(key: str, actions: frozenset[Action]) -> bool:
     """Whether a request for one of the actions can have the key, which is known."""
     service, _, name = key.partition(":")
-    if service == "aws" or name in _EVERY_REQUEST:
+    if service in {"aws", "jwt"} or name in _EVERY_REQUEST:
         return True
     able = _OF_ACTIONS.get(name) or _TAGS_OF_ACTIONS[name.partition("/")[0]]
     return not able.isdisjoint(actions)

@@ -25,7 +25,7 @@ class PolicyRule(Enum):
     GRAMMAR = (
         "statements with an Effect (Allow or Deny), Principal, Action and Resource, and optionally Sid and Condition"
     )
-    PRINCIPAL = '"*", existing users as arn:aws:iam:::user/NAME, or services; NotPrincipal only with Deny'
+    PRINCIPAL = '"*", existing users as arn:aws:iam:::user/NAME, roles, or services; NotPrincipal only with Deny'
     ACTION = "S3 actions, such as s3:GetObject or s3:Get*"
     RESOURCE = "arn:aws:s3:::BUCKET for actions on this bucket, arn:aws:s3:::BUCKET/KEYS for actions on its objects"
     CONDITION = "IAM condition operators with values of the matching type, on keys that the actions support"

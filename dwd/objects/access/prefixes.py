@@ -15,20 +15,32 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
     """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags the objects have."""
+    rights, empty = request.rights, Policy(())
+    policies = [rules.policy or empty, *((rights.attached, *rights.limits) if rights else ())]
+    certain = [found for one in policies if (found := _certain(one, request, exact=exact)) is not None]
+    if len(certain) < len(policies):
+        return False
+    if rights is not None:
+        request = replace(request, rights=replace(rights, attached=certain[1], limits=tuple(certain[2:])))
     owns = request.principal.admin or (bool(rules.owner) and request.principal.user == rules.owner)
     if rules.ownership is not Ownership.ENFORCED and not owns:  # the owner can turn ACLs off at any time
-        return False
+        return decide(request, replace(rules, policy=None, acl=())).allowed
+    return decide(request, replace(rules, policy=certain[0])).allowed
+
+
+def _certain(policy: Policy, request: Request, *, exact: bool) -> Policy | None:
+    """Returns the statements that can allow the request on all keys, or None if one may deny it on some."""
     certain = []
-    for one in rules.policy.statements if rules.policy else ():
+    for one in policy.statements:
         if request.action not in one.actions or not one.principals.include(request.principal):
             continue
         general = [condition for condition in one.conditions if not condition.key.startswith(_OF_OBJECT)]
         some, every = _reach(one, request, exact=exact)
         if not one.allows and some and all(condition.holds(request.context) for condition in general):
-            return False
+            return None
         if one.allows and every and len(general) == len(one.conditions):
             certain.append(one)
-    return decide(request, replace(rules, policy=Policy(tuple(certain)))).allowed
+    return Policy(tuple(certain))
 
 
 def _reach(statement: Statement, request: Request, *, exact: bool) -> tuple[bool, bool]:

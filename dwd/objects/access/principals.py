@@ -1,7 +1,8 @@
 """Who asks, and whom a statement of a policy names.
 
 Each user is an account of its own, whose id is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
-any account), `arn:aws:iam::NAME:root`, or just NAME. There are no roles and no users from elsewhere.
+any account), `arn:aws:iam::NAME:root`, or just NAME. A session of the role `arn:aws:iam:::role/NAME` acts as the user
+"role/NAME", which no user can be called.
 """
 
 from __future__ import annotations
@@ -12,8 +13,10 @@ from dwd.base.frozen import frozen
 from dwd.objects.access.policy_errors import PolicyRule, malformed
 
 EVERYONE = "*"
+ROLE = "role/"
 
 _USER = re.compile(r"(?:arn:aws[a-z-]*:iam::[^:*]*:user/(?:[^:*]*/)?)?([^:/*\s]+)")
+_ROLE = re.compile(r"arn:aws[a-z-]*:iam::[^:*]*:role/(?:[^:*]*/)?([^:/*\s]+)")
 _ACCOUNT = re.compile(r"arn:aws[a-z-]*:iam::([^:/*]+):root")
 _SERVICE = re.compile(r"[a-z0-9.-]+")
 
@@ -49,7 +52,12 @@ class Named:
 
 
 def user_arn(name: str) -> str:
-    return f"arn:aws:iam:::user/{name}"
+    return f"arn:aws:iam:::{name}" if name.startswith(ROLE) else f"arn:aws:iam:::user/{name}"
+
+
+def role_named(arn: str) -> str:
+    """Returns the name of the role, or nothing if the text is not the ARN of one."""
+    return found[1] if (found := _ROLE.fullmatch(arn)) else ""
 
 
 def read_principals(given: object, *, others: bool) -> Named:
@@ -88,6 +96,8 @@ def read_principals(given: object, *, others: bool) -> Named:
 
 
 def _user(name: str) -> str:
+    if role := role_named(name):
+        return ROLE + role
     found = _USER.fullmatch(name)
     if found is None:
         raise _invalid(name)
@@ -98,6 +108,6 @@ def _invalid(given: object) -> Exception:
     return malformed(
         PolicyRule.PRINCIPAL,
         "Invalid principal in policy",
-        hint='use "*", a user as arn:aws:iam:::user/NAME, or a service; IAM roles are not supported',
+        hint='use "*", a user as arn:aws:iam:::user/NAME, a role as arn:aws:iam:::role/NAME, or a service',
         principal=str(given)[:128],
     )

@@ -22,31 +22,31 @@ _BLOCK_BYTES = hashlib.sha256().block_size
 class SigningKeys:
     """Derived keys, kept: four HMACs saved per request. Bounded; the oldest goes first."""
 
-    def __init__(self, *, entries_max: int = 1_024) -> None:
+    def __init__(self, *, entries_max: int = 10_000) -> None:
         self._entries_max = entries_max
-        self._keys: dict[tuple[str, str, str], bytes] = {}
+        self._keys: dict[tuple[str, str, str, str], bytes] = {}
 
-    def key(self, secret: str, date: str, region: str) -> bytes:
-        found = self._keys.get((secret, date, region))
+    def key(self, secret: str, date: str, region: str, service: str = "s3") -> bytes:
+        found = self._keys.get((secret, date, region, service))
         if found is None:
-            found = signing_key(secret, date, region)
+            found = signing_key(secret, date, region, service)
             if len(self._keys) >= self._entries_max:
                 del self._keys[next(iter(self._keys))]
-            self._keys[secret, date, region] = found
+            self._keys[secret, date, region, service] = found
         return found
 
 
-def signing_key(secret: str, date: str, region: str) -> bytes:
+def signing_key(secret: str, date: str, region: str, service: str = "s3") -> bytes:
     """HMAC chain over date, region, service and terminator."""
     key = hmac.digest(b"AWS4" + secret.encode(), date.encode(), "sha256")
     key = hmac.digest(key, region.encode(), "sha256")
-    key = hmac.digest(key, b"s3", "sha256")
+    key = hmac.digest(key, service.encode(), "sha256")
     return hmac.digest(key, b"aws4_request", "sha256")
 
 
-def scope_of(date: str, region: str) -> str:
+def scope_of(date: str, region: str, service: str = "s3") -> str:
     """The credential scope: `date` is YYYYMMDD."""
-    return f"{date}/{region}/s3/aws4_request"
+    return f"{date}/{region}/{service}/aws4_request"
 
 
 def canonical_query(pairs: Iterable[tuple[str, str]]) -> str:

@@ -26,7 +26,7 @@ def _host_name() -> str:
     return name.strip("._-")[:63] or "node"
 
 
-def _addresses(value: object) -> object:
+def split_list(value: object) -> object:
     return [part for part in value.replace(",", " ").split() if part] if isinstance(value, str) else value
 
 
@@ -99,7 +99,7 @@ class Listen(Section):
 class Cluster(Section):
     """How this node finds the other nodes after all their addresses have changed."""
 
-    seeds: Annotated[tuple[Address, ...], BeforeValidator(_addresses)] = Field(
+    seeds: Annotated[tuple[Address, ...], BeforeValidator(split_list)] = Field(
         default=(),
         max_length=64,
         description=(
@@ -108,7 +108,7 @@ class Cluster(Section):
             "if all nodes can change their addresses at once. Comma-separated in an environment variable."
         ),
     )
-    region_proxies: Annotated[tuple[RegionProxy, ...], BeforeValidator(_addresses)] = Field(
+    region_proxies: Annotated[tuple[RegionProxy, ...], BeforeValidator(split_list)] = Field(
         default=(),
         max_length=512,
         description=(

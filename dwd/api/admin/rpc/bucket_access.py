@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from dwd.api.admin import iam
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, EXPIRES, Entity
 from dwd.meta.core.control.queries import GetUser
+from dwd.meta.core.control.rows import Standing
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.acl import Group
 from dwd.objects.access.actions import actions_like
 from dwd.objects.access.keys import is_known_key
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import BLOCK_NAMES
+from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.settings import CLASSIC_BUCKETS
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
@@ -34,8 +39,11 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         for key in given:
             if not is_known_key(key):
                 raise InvalidArgument("access.no_such_condition", f"unknown condition key {key[:64]!r}")
+        caller, refusal = await self._caller(request.user, request.access_key)
+        if refusal:
+            return pb.ExplainAccessReply(allowed=False, reason=refusal)
         decision = await self._context.objects.access.explain(
-            await self._caller(request.user),
+            caller,
             action,
             request.bucket,
             request.key,
@@ -71,13 +79,33 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         await change(self._context, [requested], by=str(peer_of(context)))
         return request
 
-    async def _caller(self, name: str) -> Caller:
-        """Raises NotFound user.not_found."""
+    async def _caller(self, name: str, key: str) -> tuple[Caller, str]:
+        """Returns the caller, and why it could not even authenticate, if that is so. Raises NotFound."""
+        meta, policies = self._context.meta, PolicyReader(self._context.meta.view)
+        await meta.refresh_view(deadline=self._context.deadline())
+        row = meta.view.access_key(key).key
+        if key and (row is None or row.user != name):
+            message = f"user {name[:63]!r} has no access key {key[:128]!r}"
+            raise NotFound("key.not_found", message, hint="run `dwctl key list` to list keys")
         if not name:
-            return Caller(user="", access_key="", admin=False)
-        user = (await self._context.meta.read(GetUser(name=name), deadline=self._context.deadline())).user
+            return Caller(user="", access_key="", admin=False), ""
+        if name.startswith(ROLE):
+            role = await iam.current(self._context, Entity.ROLE, name.removeprefix(ROLE))
+            caller = Caller(
+                user=name, access_key="", admin=False, rights=await policies.of_role(name.removeprefix(ROLE))
+            )
+            return caller, "the role is disabled" if DISABLED in role else ""
+        user = (await meta.read(GetUser(name=name), deadline=self._context.deadline())).user
         if user is None:
             raise NotFound(
                 "user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users"
             )
-        return Caller(user=user.name, access_key="", admin=user.admin)
+        limits = meta.view.iam(Entity.KEY, key)
+        rights = await policies.of_user(meta.view.iam(Entity.USER, name), key=limits.get(DOCUMENT, ""))
+        refusals = {
+            "the user is disabled": user.standing is Standing.DISABLED,
+            "the key is disabled": row is not None and row.standing is Standing.DISABLED,
+            "the key has expired": 0 < int(limits.get(EXPIRES, 0)) <= self._context.clock.unix_ms(),
+        }
+        caller = Caller(user=name, access_key=key, admin=user.admin, rights=rights)
+        return caller, next((why for why, holds in refusals.items() if holds), "")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 
 from dwd.api.admin import joins, keys, profiles, users
@@ -16,18 +16,26 @@ from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
+from dwd.base.work import collect
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import usage
+from dwd.meta.view import ControlView
+from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import bucket_info
+from dwd.objects.iam.key_use import last_uses
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.runtime.turns import in_turns
+
+USERS_A_TURN = 50
 
 
 class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
@@ -138,33 +146,56 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await objects.list_objects(self._context, request)
 
     async def CreateUser(self, request: pb.CreateUserRequest, context: Context) -> pb.User:
-        return _user(await users.create_user(self._context, request.name, admin=request.admin))
+        made = await users.create_user(
+            self._context, request.name, admin=request.admin, no_new_buckets=request.no_new_buckets
+        )
+        return _user(self._context.meta.view, made, {})
 
     async def SetUser(self, request: pb.SetUserRequest, context: Context) -> pb.User:
         enabled = request.enabled if request.HasField("enabled") else None
-        return _user(await users.set_user(self._context, request.name, enabled=enabled))
+        no_new_buckets = request.no_new_buckets if request.HasField("no_new_buckets") else None
+        found = await users.set_user(self._context, request.name, enabled=enabled, no_new_buckets=no_new_buckets)
+        return _user(self._context.meta.view, found, await self._key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
         await users.delete_user(self._context, request.name)
         return pb.DeleteUserReply()
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
-        return pb.ListUsersReply(users=[_user(view) for view in await users.list_users(self._context)])
+        found, uses = await users.list_users(self._context), await self._key_uses()
+        messages = (_user(self._context.meta.view, one, uses) for one in found)
+        return pb.ListUsersReply(users=await in_turns(collect(messages, USERS_A_TURN)))
 
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:
             raise InvalidArgument("user.bad_name", "a user is required to create an access key")
-        made = await users.create_access_key(self._context, request.user)
-        now_ms = self._context.clock.unix_ms()
-        return pb.AccessKey(id=made.id, user=request.user, secret=made.secret, enabled=True, created_unix_ms=now_ms)
+        given = AccessKey(id=request.id, secret=request.secret) if request.id or request.secret else None
+        made = await users.create_access_key(
+            self._context, request.user, given=given, expires_unix_ms=request.expires_unix_ms, policy=request.policy
+        )
+        return pb.AccessKey(
+            id=made.id,
+            user=request.user,
+            secret="" if given else made.secret,
+            enabled=True,
+            created_unix_ms=self._context.clock.unix_ms(),
+            expires_unix_ms=request.expires_unix_ms,
+            has_policy=bool(request.policy),
+        )
 
     async def SetAccessKey(self, request: pb.SetAccessKeyRequest, context: Context) -> pb.AccessKey:
         enabled = request.enabled if request.HasField("enabled") else None
-        return _key(await users.set_access_key(self._context, request.id, enabled=enabled))
+        row = await users.set_access_key(self._context, request.id, enabled=enabled)
+        return key_message(self._context.meta.view, row, await self._key_uses())
 
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:
         await users.delete_access_key(self._context, request.id)
         return pb.DeleteAccessKeyReply()
+
+    async def _key_uses(self) -> Mapping[str, int]:
+        """Also brings this node's copy of the policies and limits up to date."""
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        return await last_uses(self._context.meta, self._context.clock)
 
 
 async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:
@@ -200,20 +231,29 @@ def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
     )
 
 
-def _user(view: users.UserView) -> pb.User:
+def _user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -> pb.User:
+    own = control.iam(Entity.USER, view.user.name)
     return pb.User(
         name=view.user.name,
         admin=view.user.admin,
         enabled=view.user.standing is Standing.ENABLED,
         created_unix_ms=stamp_ms(view.user.created),
-        keys=[_key(row) for row in view.keys],
+        keys=[key_message(control, row, uses) for row in view.keys],
+        policies=Entity.POLICY.among(own),
+        groups=Entity.GROUP.among(own),
+        roles=Entity.ROLE.among(own),
+        no_new_buckets=NO_NEW_BUCKETS in own,
     )
 
 
-def _key(row: AccessKeyRow) -> pb.AccessKey:
+def key_message(control: ControlView, row: AccessKeyRow, uses: Mapping[str, int]) -> pb.AccessKey:
+    limits, used = control.iam(Entity.KEY, row.access_key), uses.get(row.access_key, 0)
     return pb.AccessKey(
         id=row.access_key,
         user=row.user,
         enabled=row.standing is Standing.ENABLED,
         created_unix_ms=stamp_ms(row.created),
+        expires_unix_ms=int(limits.get(EXPIRES, 0)),
+        has_policy=DOCUMENT in limits,
+        last_used_unix_ms=used if used >= stamp_ms(row.created) else 0,  # else an earlier key had this id
     )

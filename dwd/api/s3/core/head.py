@@ -8,6 +8,7 @@ Source: AWS "Virtual hosting of buckets", RFC 9112 section 3.2 (request target f
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import fast_dataclass
@@ -61,6 +62,15 @@ def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tu
         query=query,
         headers=headers,
     )
+
+
+def website_head(method: str, target: str, headers: Mapping[str, str], domain: str) -> RequestHead | None:
+    """Returns None unless the host is a website. Its query and credentials mean nothing to S3, and are left out."""
+    if not domain or not bucket_of_host(headers.get("host", ""), (domain,)):
+        return None
+    path, query = split_target(target)
+    kept = {name: value for name, value in headers.items() if name != "authorization" and not name.startswith("x-amz-")}
+    return replace(parse_head(method, path, kept, (domain,)), raw_query=query)
 
 
 def check_headers(headers: Mapping[str, str]) -> None:

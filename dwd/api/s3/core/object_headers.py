@@ -32,7 +32,8 @@ _VALUE = declare(
         refusal=Refusal(code="s3.invalid_argument"),
     )
 )
-_SYSTEM = ("cache-control", "content-disposition", "content-language", "expires")
+REDIRECT = "x-amz-website-redirect-location"
+_SYSTEM = ("cache-control", "content-disposition", "content-language", "expires", REDIRECT)
 _USER_PREFIX = "x-amz-meta-"
 _DEFAULT_TYPE = "application/octet-stream"
 _RESPONSE_OVERRIDES = {
@@ -46,7 +47,6 @@ _RESPONSE_OVERRIDES = {
 _NOT_OFFERED = (
     "x-amz-server-side-encryption",
     "x-amz-copy-source-server-side-encryption",
-    "x-amz-website-redirect-location",
     "x-amz-write-offset-bytes",
     "x-amz-rename-source",
     "x-amz-object-lock-event-hold",
@@ -75,6 +75,9 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
             max_size_allowed=USER_METADATA_BYTES_MAX,
             rule="size",
         )
+    if REDIRECT in system and not system[REDIRECT].startswith(("/", "http://", "https://")):
+        message = "The website redirect location must have a prefix of 'http://' or 'https://' or '/'."
+        raise InvalidArgument("s3.invalid_redirect", message)
     encoding = headers.get("content-encoding")
     if encoding is not None:
         # aws-chunked is how the body travelled, not what the object is. The rest stays as it was written.

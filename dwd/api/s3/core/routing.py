@@ -87,6 +87,11 @@ class Operation(Enum):
     COMPLETE_UPLOAD = "CompleteMultipartUpload"
     ABORT_UPLOAD = "AbortMultipartUpload"
     LIST_PARTS = "ListParts"
+    GET_BUCKET_WEBSITE = "GetBucketWebsite"
+    PUT_BUCKET_WEBSITE = "PutBucketWebsite"
+    DELETE_BUCKET_WEBSITE = "DeleteBucketWebsite"
+    WEBSITE = "GetWebsitePage"
+    STS = "STS"
 
 
 BUCKET_SETTINGS = frozenset(
@@ -96,7 +101,6 @@ BUCKET_SETTINGS = frozenset(
         "location",
         "requestPayment",
         "versioning",
-        "website",
     }
 )
 """What clients ask buckets for; all may be read, encryption be changed."""
@@ -139,6 +143,7 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
         "uploadId",
         "uploads",
         "versions",
+        "website",
     }
 )
 _OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
@@ -176,6 +181,9 @@ _BUCKET = {
     ("GET", "cors"): Operation.GET_BUCKET_CORS,
     ("PUT", "cors"): Operation.PUT_BUCKET_CORS,
     ("DELETE", "cors"): Operation.DELETE_BUCKET_CORS,
+    ("GET", "website"): Operation.GET_BUCKET_WEBSITE,
+    ("PUT", "website"): Operation.PUT_BUCKET_WEBSITE,
+    ("DELETE", "website"): Operation.DELETE_BUCKET_WEBSITE,
     ("GET", "notification"): Operation.GET_NOTIFICATION,
     ("PUT", "notification"): Operation.PUT_NOTIFICATION,
     ("GET", "logging"): Operation.GET_LOGGING,
@@ -232,6 +240,8 @@ def route(head: RequestHead) -> Operation:
     """The operation asked for. Raises InvalidArgument s3.not_implemented, s3.method_not_allowed."""
     if head.method == "OPTIONS" and head.bucket:
         return Operation.PREFLIGHT
+    if not head.bucket and _is_sts(head):
+        return Operation.STS
     table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
     resource = sub_resource(head) if head.query else ""
     operation = table.get((head.method, resource))
@@ -292,6 +302,11 @@ def misspelt_subresource(head: RequestHead) -> str:
         if not value and word.isalpha() and (not head.key or _VARIANTS & _variants(word)):
             return name
     return ""
+
+
+def _is_sts(head: RequestHead) -> bool:
+    is_form = head.headers.get("content-type", "").lower().startswith("application/x-www-form-urlencoded")
+    return (head.method == "POST" and is_form) or (head.method in {"GET", "POST"} and "Action" in head.query)
 
 
 def _is_extension(head: RequestHead, name: str) -> bool:

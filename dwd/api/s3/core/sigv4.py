@@ -51,10 +51,11 @@ class Claim:
     payload: str
     """x-amz-content-sha256: a digest in hex or one of the markers."""
     presigned: bool
+    service: str = "s3"
 
     @property
     def scope(self) -> str:
-        return scope_of(self.date, self.region)
+        return scope_of(self.date, self.region, self.service)
 
 
 def is_signed(head: RequestHead) -> bool:
@@ -62,8 +63,10 @@ def is_signed(head: RequestHead) -> bool:
     return "authorization" in head.headers or _is_presigned(head)
 
 
-def read_claim(head: RequestHead, *, now_seconds: int, region: str) -> Claim:
-    """The claim of a request that is signed, its form and times checked.
+def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
+    """Returns the claim of a signed request, with its form and times checked. Without `region`, any is accepted.
+
+    A request to STS does not state the hash of its body, so the caller passes that.
 
     Raises Unauthenticated (a stale signature) and InvalidArgument (malformed).
     """
@@ -76,12 +79,12 @@ def read_claim(head: RequestHead, *, now_seconds: int, region: str) -> Claim:
                 "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, "
                 "Signature query string parameter or the Authorization header should be specified",
             )
-        claim = _from_header(header, head)
+        claim = _from_header(header, head, sts_payload)
         _check_skew(claim, now_seconds)
     else:
-        claim = _from_query(head)
+        claim = _from_query(head, sts_payload)
         _check_expiry(claim, head.query["X-Amz-Expires"], now_seconds)
-    if claim.region != region:
+    if region is not None and claim.region != region:
         kind = "s3.query_malformed" if presigned else "s3.authorization_malformed"
         raise InvalidArgument(
             kind,
@@ -133,7 +136,7 @@ def _matches(method: str, path: str, tail: str, claim: Claim, key: bytes) -> boo
     return hmac.compare_digest(signature(key, text), claim.signature)
 
 
-def _from_header(header: str, head: RequestHead) -> Claim:
+def _from_header(header: str, head: RequestHead, sts_payload: str) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
         raise _unsupported()
@@ -145,13 +148,14 @@ def _from_header(header: str, head: RequestHead) -> Claim:
         credential, signed, signature = fields["Credential"], fields["SignedHeaders"], fields["Signature"]
     except KeyError as missing:
         raise _malformed(f"missing {missing.args[0]}") from None
-    payload = head.headers.get("x-amz-content-sha256")
+    payload = sts_payload or head.headers.get("x-amz-content-sha256")
     if payload is None:
         raise InvalidArgument("s3.invalid_request", "Missing required header for this request: x-amz-content-sha256")
-    return _claim(credential, signed, signature, stamp=_stamp(head.headers), payload=payload, presigned=False)
+    stamp, service = _stamp(head.headers), "sts" if sts_payload else "s3"
+    return _claim(credential, signed, signature, stamp=stamp, payload=payload, presigned=False, service=service)
 
 
-def _from_query(head: RequestHead) -> Claim:
+def _from_query(head: RequestHead, sts_payload: str) -> Claim:
     query = head.query
     if query.get("X-Amz-Algorithm") != ALGORITHM:
         raise InvalidArgument("s3.query_malformed", f'X-Amz-Algorithm only supports "{ALGORITHM}"')
@@ -164,16 +168,20 @@ def _from_query(head: RequestHead) -> Claim:
         query["X-Amz-SignedHeaders"],
         query["X-Amz-Signature"],
         stamp=query["X-Amz-Date"],
-        payload=payload,
+        payload=sts_payload or payload,
         presigned=True,
+        service="sts" if sts_payload else "s3",
     )
 
 
-def _claim(credential: str, signed: str, signature: str, *, stamp: str, payload: str, presigned: bool) -> Claim:
+def _claim(
+    credential: str, signed: str, signature: str, *, stamp: str, payload: str, presigned: bool, service: str
+) -> Claim:
     parts = credential.rsplit("/", 4)
-    if len(parts) != 5 or not parts[0] or parts[4] != "aws4_request" or parts[3] != "s3":
+    if len(parts) != 5 or not parts[0] or parts[4] != "aws4_request" or parts[3] != service:
         raise _malformed(
-            'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/s3/aws4_request"', presigned=presigned
+            f'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/{service}/aws4_request"',
+            presigned=presigned,
         )
     if parse_basic(stamp) is None or stamp[:8] != parts[1]:
         raise _malformed("the Credential date does not match the request date", presigned=presigned)
@@ -188,6 +196,7 @@ def _claim(credential: str, signed: str, signature: str, *, stamp: str, payload:
         signature=signature,
         payload=payload,
         presigned=presigned,
+        service=service,
     )
 
 

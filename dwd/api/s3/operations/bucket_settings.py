@@ -24,7 +24,6 @@ ACTIONS = {
     "location": Action.GET_BUCKET_LOCATION,
     "requestPayment": Action.GET_BUCKET_REQUEST_PAYMENT,
     "versioning": Action.GET_BUCKET_VERSIONING,
-    "website": Action.GET_BUCKET_WEBSITE,
 }
 """What a caller must be allowed to see a setting."""
 _DEFAULT_REGION = "us-east-1"
@@ -33,17 +32,8 @@ _DOCUMENTS = {
     "accelerate": document("AccelerateConfiguration"),
     "requestPayment": document("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
 }
-_ABSENT = {
-    "website": ("s3.no_website", "The specified bucket does not have a website configuration"),
-}
 
-if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {
-    *_DOCUMENTS,
-    *_ABSENT,
-    "encryption",
-    "location",
-    "versioning",
-}:
+if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {*_DOCUMENTS, "encryption", "location", "versioning"}:
     raise InvariantViolation("every readable bucket setting must have a response")
 
 
@@ -67,9 +57,6 @@ async def handle_get(exchange: Exchange) -> Reply:
                 "s3.no_encryption", "The server side encryption configuration was not found", bucket=info.name
             )
         return xml_reply(bucket_encryption_document(info.encryption, options))
-    if setting in _ABSENT:
-        code, message = _ABSENT[setting]
-        raise NotFound(code, message, bucket=info.name)
     return xml_reply(_DOCUMENTS[setting])
 
 

@@ -49,7 +49,7 @@ async def handle_put(exchange: Exchange) -> Reply:
     if exchange.head.headers.get(_NAMESPACE, "global") != "global":
         raise InvalidArgument("s3.not_implemented", "Only the global namespace is supported.", header=_NAMESPACE)
     location, tags = await exchange.document(_read_configuration, TAGGING_BYTES_MAX)
-    if location and location != exchange.options.region:
+    if location and location != exchange.options.region and not exchange.options.any_region:
         raise InvalidArgument(
             "s3.illegal_location",
             f"The {location[:64]} location constraint is incompatible for the region specific endpoint this request "

@@ -10,6 +10,7 @@ from dwd.api.s3.core.digest_headers import parse_kind
 from dwd.api.s3.core.documents import copy_result
 from dwd.api.s3.core.encryption import encryption_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
+from dwd.api.s3.core.object_headers import REDIRECT
 from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.storage_classes import HEADER
 from dwd.api.s3.core.versions import written_headers
@@ -24,6 +25,9 @@ async def handle(exchange: Exchange) -> Reply:
     source = read_copy_source(head.headers, secure=exchange.secure)
     encryption = await encryption_of(exchange)
     replace = replaces_metadata(head.headers)
+    if REDIRECT in head.headers and not replace:
+        message = "A copy takes a website redirect location only with the metadata directive REPLACE."
+        raise InvalidArgument("s3.not_implemented", message, header=REDIRECT)
     onto_itself = (source.bucket, source.key) == (head.bucket, head.key) and not source.version
     algorithm = head.headers.get("x-amz-checksum-algorithm")
     if not (replace or algorithm) and encryption is None and onto_itself and HEADER not in head.headers:

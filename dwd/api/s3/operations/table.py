@@ -23,9 +23,16 @@ from dwd.api.s3.operations import (
     object_tagging,
     uploads,
 )
+from dwd.api.s3.sts.handler import handle_sts
+from dwd.api.s3.website import handlers as website
 from dwd.base.errors import InvariantViolation
 
 HANDLERS: dict[Operation, Handler] = {
+    Operation.STS: handle_sts,
+    Operation.WEBSITE: website.handle_page,
+    Operation.GET_BUCKET_WEBSITE: website.handle_get,
+    Operation.PUT_BUCKET_WEBSITE: website.handle_put,
+    Operation.DELETE_BUCKET_WEBSITE: website.handle_delete,
     Operation.LIST_BUCKETS: buckets.handle_list,
     Operation.CREATE_BUCKET: buckets.handle_put,
     Operation.HEAD_BUCKET: buckets.handle_head,

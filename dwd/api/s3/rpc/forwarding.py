@@ -17,7 +17,7 @@ from dwd.base.errors import DwError, InvalidArgument, OutcomeUnknown, Permission
 from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB
 from dwd.base.upload_ids import other_home
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.pb.federation.v1 import forwarding_pb2 as pb
 from dwd.regions.membership.rpc.links import GrpcLinks
@@ -53,6 +53,7 @@ class Forwarding:
             request_id=record.request_id,
             client_address=record.sender.address,
             tls_version=record.sender.tls_version,
+            proxy_tls=record.sender.proxy_tls,
         )
         async with self._links.stream(home, FORWARD) as stream:
             _ = await _send(stream, request)
@@ -74,7 +75,7 @@ class Forwarding:
             raise InvalidArgument(
                 "geo.malformed", "only requests for uploads that started in this region can be forwarded to it"
             )
-        client = Sender(address=request.client_address, tls_version=request.tls_version)
+        client = Sender(address=request.client_address, tls_version=request.tls_version, proxy_tls=request.proxy_tls)
         record = AccessRecord(request_id=request.request_id, method=request.method, sender=client)
         reply = await self.carry_out(target, headers, _ForwardedBody(stream), record)
         if reply.stream is not None:

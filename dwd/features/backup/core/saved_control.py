@@ -16,6 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.meta.core.control.commands import NO_QUOTA, Quota
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.rows import PLAIN, ApiTokenRow, AtRest, RemoteRow, Standing
 
 
@@ -24,6 +25,16 @@ class SavedAccessKey:
     access_key: str
     secret: bytes = field(repr=False)
     standing: Standing
+    iam: tuple[tuple[str, str], ...] = ()
+
+
+@frozen
+class SavedEntity:
+    """A policy, a provider, a group or a role, with its attributes."""
+
+    kind: Entity
+    name: str
+    iam: tuple[tuple[str, str], ...]
 
 
 @frozen
@@ -33,6 +44,7 @@ class SavedUser:
     standing: Standing
     quota: Quota = NO_QUOTA
     keys: tuple[SavedAccessKey, ...] = ()
+    iam: tuple[tuple[str, str], ...] = ()
 
 
 @frozen
@@ -88,5 +100,7 @@ class SavedControl:
     """The names of deleted buckets, each with the settings that hold for the next bucket of that name."""
     local_settings: tuple[tuple[str, str], ...] = ()
     """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
+    entities: tuple[SavedEntity, ...] = ()
+    """Each comes after those that it refers to."""
     records: SavedRecords | None = None
     """A backup of one bucket has none, and neither has one that was written before dwd 1.2."""

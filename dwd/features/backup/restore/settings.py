@@ -23,9 +23,11 @@ from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import FRAMEWORKS
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
+from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.commands import (
     NO_QUOTA,
+    ChangeIam,
     ControlCommand,
     CreateAccessKey,
     CreateApiToken,
@@ -41,6 +43,7 @@ from dwd.meta.core.control.commands import (
     SetUserState,
 )
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.iam.entities import Entity, edit_of
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
@@ -65,6 +68,7 @@ class Settings:
         self._source, self._dr, self._spec = source, source.dr, source.spec
         self._view = source.dr.meta.view
         self.notes: list[str] = []
+        self._iam = IamRestore(self._view, self.notes)
 
     def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, status in control.named_keys:
@@ -73,8 +77,9 @@ class Settings:
             yield from self._settings(control)
             for name, settings in control.deleted_buckets:
                 yield from self._of_bucket(name, (one for one in settings if one[0] in FRAMEWORKS))
+            yield from () if self._spec.drill else self._iam.commands(control.entities)
             for user in control.users:
-                yield from self._user(replace(user, keys=()) if self._spec.drill else user)
+                yield from self._user(replace(user, keys=(), iam=()) if self._spec.drill else user)
             yield from () if self._spec.drill else self._tokens(control)
         if self._spec.drill:
             self.notes.append("a drill does not restore access keys, tokens, access rules or frameworks")
@@ -240,15 +245,23 @@ class Settings:
                 yield SetUserState(name=user.name, standing=user.standing)
         if user.quota != NO_QUOTA and self._view.quota(Holder.USER, user.name) == NO_QUOTA:
             yield SetQuota(holder=Holder.USER, name=user.name, quota=user.quota)
+        if lacking := self._iam.lacking(dict(user.iam)):
+            self.notes.append(f"user {user.name} is restored without access keys and policies: its {lacking} is not")
+            return
+        if user.iam and self.is_new(row):
+            yield ChangeIam(edits=(edit_of(Entity.USER, user.name, dict(user.iam)),))
         for key in user.keys:
             if self.is_new(self._view.access_key(key.access_key).key):
                 sealed = ring.seal(key.secret, context=access_keys.context_of(key.access_key))
-                yield CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
+                create = CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
+                limits = edit_of(Entity.KEY, key.access_key, dict(key.iam))
+                yield ChangeIam(edits=(limits,), key=create) if key.iam else create
                 if key.standing is not Standing.ENABLED:
                     yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
 
     def _tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
-        users = {"", *(user.name for user in control.users if not self._differs(user))}
+        restored = (user for user in control.users if not self._differs(user) and not self._iam.lacking(dict(user.iam)))
+        users = {"", *(user.name for user in restored)}
         for row in control.tokens:
             if row.user in users and row.expires_unix_ms > self._dr.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
                 yield CreateApiToken(
@@ -264,7 +277,10 @@ class Settings:
 
     def _differs(self, user: SavedUser) -> bool:
         row = self._view.user(user.name)
-        return row is not None and not self.is_new(row) and (row.admin, row.standing) != (user.admin, user.standing)
+        if row is None or self.is_new(row):
+            return False
+        own = self._view.iam(Entity.USER, user.name)
+        return (row.admin, row.standing, own) != (user.admin, user.standing, dict(user.iam))
 
 
 def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:

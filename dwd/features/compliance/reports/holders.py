@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
@@ -10,17 +11,21 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
+from dwd.base.ids import stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.commands import ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
+from dwd.meta.core.control.commands import ChangeIam, ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
+from dwd.meta.core.control.iam.entities import CLAIMS, CREATED, DISABLED, GENERATION, YES, Entity, edit_of
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
+from dwd.meta.view import ControlView
 from dwd.objects.access.acl import PUBLIC, Group
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import bucket_rules
 from dwd.runtime.turns import in_turns
 
@@ -43,7 +48,7 @@ class Holders:
         self._meta, self._clock, self._access, self._scope_of = meta, clock, access, scope_of
 
     async def accounts(self) -> list[Entry]:
-        """Returns the operators, users and tokens that are in force, with their roles."""
+        """Returns the operators, users, roles and tokens that are in force, with their rights."""
         now_ms = self._clock.unix_ms()
         operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
         found = [
@@ -52,7 +57,10 @@ class Holders:
             if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
         ]
         users = (row async for row in self._users() if not row.name.startswith(CANARY))
-        found += [_of_user(row) async for row in users if row.standing is Standing.ENABLED]
+        found += [_of_user(row, self._meta.view) async for row in users if row.standing is Standing.ENABLED]
+        view = self._meta.view
+        roles = set(view.iam_names(Entity.ROLE)) - set(view.iam_names(Entity.ROLE, DISABLED))
+        found += [_of_role(view, name) for name in sorted(roles)]
         tokens = (row async for row in self._tokens() if row.standing is Standing.ENABLED)
         return found + [_of_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
@@ -73,10 +81,13 @@ class Holders:
         return found
 
     async def end(self, entry: Entry) -> None:
-        """Disables a user, and revokes an operator or a token. Raises SafetyRefused for the last admin operator."""
+        """Disables a user or role, or revokes an operator or token. Raises SafetyRefused for the last admin."""
         commands: dict[str, ControlCommand] = {
             "operator": RevokeOperator(name=entry.name),
             "user": SetUserState(name=entry.name, standing=Standing.DISABLED),
+            "role": ChangeIam(
+                edits=(edit_of(Entity.ROLE, entry.name, {DISABLED: YES, GENERATION: secrets.token_hex(8)}),)
+            ),
             "token": RevokeApiToken(token=entry.name),
         }
         with suppress(NotFound):
@@ -133,9 +144,25 @@ def _of_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
     return Entry(holder=f"operator/{row.name}", created=row.created, admin=row.role is Role.ADMIN, rights=rights)
 
 
-def _of_user(row: UserRow) -> Entry:
-    rights = ("admin of all buckets",) if row.admin else ()
+def _of_user(row: UserRow, view: ControlView) -> Entry:
+    own = view.iam(Entity.USER, row.name)
+    rights = (
+        *(("admin of all buckets",) if row.admin else ()),
+        *(f"policy {name}" for name in Entity.POLICY.among(own)),
+        *(_with_policies(view, kind, name) for kind in (Entity.GROUP, Entity.ROLE) for name in kind.among(own)),
+    )
     return Entry(holder=f"user/{row.name}", created=row.created, admin=row.admin, rights=rights)
+
+
+def _with_policies(view: ControlView, kind: Entity, name: str) -> str:
+    return f"{kind.label} {name} with the policies {', '.join(Entity.POLICY.among(view.iam(kind, name))) or 'none'}"
+
+
+def _of_role(view: ControlView, name: str) -> Entry:
+    role = view.iam(Entity.ROLE, name)
+    trusted = (f"assumed by tokens of {one} with {role.get(CLAIMS)}" for one in Entity.PROVIDER.among(role))
+    policies = (f"policy {one}" for one in Entity.POLICY.among(role))
+    return Entry(holder=ROLE + name, created=stamp_of(int(role[CREATED])), rights=(*trusted, *policies))
 
 
 def _of_token(row: ApiTokenRow) -> Entry:
@@ -157,8 +184,12 @@ def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
     for statement in rules.policy.statements if rules.policy else ():
         if statement.allows:
             named, actions = statement.principals, first_few(sorted(one.label for one in statement.actions), 3)
-            holders = [EVERYONE] if named.everyone or named.others else [f"user/{name}" for name in named.users]
+            holders = [EVERYONE] if named.everyone or named.others else list(map(_holder, named.users))
             yield from ((holder, f"{bucket}: {actions} via bucket policy") for holder in holders)
+
+
+def _holder(principal: str) -> str:
+    return principal if principal.startswith(ROLE) else f"user/{principal}"
 
 
 def _bounded(rights: Sequence[str]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard
 from dwd.meta.usage import usage
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit
-from dwd.objects.buckets import buckets
+from dwd.objects.bucket_listing import buckets
 from dwd.objects.context import Context
 from dwd.objects.values import BucketInfo
 

@@ -22,7 +22,7 @@ from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess, visit
-from dwd.objects.buckets import buckets
+from dwd.objects.bucket_listing import buckets
 from dwd.objects.consistency import begin_listing, require_listable
 from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_under_way
 from dwd.objects.core.headers import decode_headers

@@ -20,7 +20,14 @@ from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.s3protocol.encoded_words import plain_text
 from dwd.objects.values import Checksum, ObjectHeaders
 
-_SYSTEM = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
+_SYSTEM = (
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "expires",
+    "x-amz-website-redirect-location",
+)
 _USER_PREFIX = "x-amz-meta-"
 _OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-side-encryption-aws-kms-key-id")
 """Objects that are encrypted so have an etag of another making."""

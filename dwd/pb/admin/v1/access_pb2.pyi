@@ -47,12 +47,15 @@ class ExplainAccessRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     CONDITIONS_FIELD_NUMBER: _builtins.int
+    ACCESS_KEY_FIELD_NUMBER: _builtins.int
     user: _builtins.str
-    """The user to evaluate. Empty means an anonymous (unsigned) request."""
+    """The user to evaluate, or role/NAME. Empty means an anonymous (unsigned) request."""
     action: _builtins.str
     """The action as written in policies, such as s3:GetObject."""
     bucket: _builtins.str
     key: _builtins.str
+    access_key: _builtins.str
+    """One of the user's keys, whose own policy is then evaluated too."""
     @_builtins.property
     def conditions(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The condition keys of the simulated request, with their values."""
@@ -65,10 +68,11 @@ class ExplainAccessRequest(_message.Message):
         bucket: _builtins.str = ...,
         key: _builtins.str = ...,
         conditions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        access_key: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "bucket", b"bucket", "conditions", b"conditions", "key", b"key", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "action", b"action", "bucket", b"bucket", "conditions", b"conditions", "key", b"key", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1903,12 +1903,28 @@ class User(_message.Message):
     ENABLED_FIELD_NUMBER: _builtins.int
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
     KEYS_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    ROLES_FIELD_NUMBER: _builtins.int
+    NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     admin: _builtins.bool
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
+    no_new_buckets: _builtins.bool
+    """If true, the user creates buckets only where a policy allows s3:CreateBucket."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___AccessKey]: ...
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The policies that are attached to the user directly."""
+
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The roles that the user may assume."""
+
     def __init__(
         self,
         *,
@@ -1917,10 +1933,14 @@ class User(_message.Message):
         enabled: _builtins.bool = ...,
         created_unix_ms: _builtins.int = ...,
         keys: _abc.Iterable[Global___AccessKey] | None = ...,
+        policies: _abc.Iterable[_builtins.str] | None = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+        roles: _abc.Iterable[_builtins.str] | None = ...,
+        no_new_buckets: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "keys", b"keys", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "groups", b"groups", "keys", b"keys", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1935,12 +1955,24 @@ class AccessKey(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     ENABLED_FIELD_NUMBER: _builtins.int
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    EXPIRES_UNIX_MS_FIELD_NUMBER: _builtins.int
+    HAS_POLICY_FIELD_NUMBER: _builtins.int
+    POLICY_FIELD_NUMBER: _builtins.int
+    LAST_USED_UNIX_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user: _builtins.str
     secret: _builtins.str
     """The secret key. Returned only when the access key is created."""
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
+    expires_unix_ms: _builtins.int
+    """0 if the key does not expire."""
+    has_policy: _builtins.bool
+    """True if a policy limits the key to a part of its user's rights."""
+    policy: _builtins.str
+    """That policy. Returned only by GetAccessKey."""
+    last_used_unix_ms: _builtins.int
+    """The last use in this region, to within an hour. 0 if none was recorded."""
     def __init__(
         self,
         *,
@@ -1949,10 +1981,14 @@ class AccessKey(_message.Message):
         secret: _builtins.str = ...,
         enabled: _builtins.bool = ...,
         created_unix_ms: _builtins.int = ...,
+        expires_unix_ms: _builtins.int = ...,
+        has_policy: _builtins.bool = ...,
+        policy: _builtins.str = ...,
+        last_used_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "id", b"id", "secret", b"secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "expires_unix_ms", b"expires_unix_ms", "has_policy", b"has_policy", "id", b"id", "last_used_unix_ms", b"last_used_unix_ms", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1964,17 +2000,20 @@ class CreateUserRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     ADMIN_FIELD_NUMBER: _builtins.int
+    NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     admin: _builtins.bool
+    no_new_buckets: _builtins.bool
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         admin: _builtins.bool = ...,
+        no_new_buckets: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1986,21 +2025,29 @@ class SetUserRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     ENABLED_FIELD_NUMBER: _builtins.int
+    NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
+    no_new_buckets: _builtins.bool
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         enabled: _builtins.bool | None = ...,
+        no_new_buckets: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "enabled", b"enabled"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "enabled", b"enabled", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
     _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015
+    _WhichOneofReturnType__no_new_buckets: _TypeAlias = _typing.Literal["no_new_buckets"]  # noqa: Y015
+    _WhichOneofArgType__no_new_buckets: _TypeAlias = _typing.Literal["_no_new_buckets", b"_no_new_buckets"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__enabled) -> _WhichOneofReturnType__enabled | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__no_new_buckets) -> _WhichOneofReturnType__no_new_buckets | None: ...
 
 Global___SetUserRequest: _TypeAlias = SetUserRequest  # noqa: Y015
 
@@ -2078,15 +2125,29 @@ class CreateAccessKeyRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     USER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    EXPIRES_UNIX_MS_FIELD_NUMBER: _builtins.int
+    POLICY_FIELD_NUMBER: _builtins.int
     user: _builtins.str
+    id: _builtins.str
+    """With `secret`: a key that applications already have. By default both are generated."""
+    secret: _builtins.str
+    expires_unix_ms: _builtins.int
+    policy: _builtins.str
+    """An IAM policy in JSON. The key may do only what both this policy and its user allow."""
     def __init__(
         self,
         *,
         user: _builtins.str = ...,
+        id: _builtins.str = ...,
+        secret: _builtins.str = ...,
+        expires_unix_ms: _builtins.int = ...,
+        policy: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_unix_ms", b"expires_unix_ms", "id", b"id", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

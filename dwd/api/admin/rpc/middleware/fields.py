@@ -22,7 +22,9 @@ AUDITED = frozenset(
     "buckets consistency content_type criticality depot device encryption endpoint endpoints etag fingerprint hash "
     "holder hook id job keep key kind labels name named_key node nodes owner pace places plan_hash prefix profile rack "
     "reason region regions relearn_without remove_devices remove_nodes role rpo_guard s3_url schedule seen seen_etag "
-    "strategy suffix tier types unset upload user value version voters zone".split()
+    "strategy suffix tier types unset upload user value version voters zone "
+    "access_key add_users audiences claims document groups issuer policies policy provider remove_users roles "
+    "users".split()
 )
 AUDITED_ARGUMENTS = frozenset(
     """

@@ -1,0 +1,77 @@
+"""What the verbs for users, keys, policies, groups and roles share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.rules import form, length
+from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
+from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, edit_of
+from dwd.meta.core.control.iam.table import not_found
+from dwd.objects.access.document import read_policy
+from dwd.runtime.turns import in_turns
+
+_NAME = declare(
+    TextField(
+        name="iam.name",
+        about="The name of a policy, a group, a role or an OIDC provider.",
+        rules=(
+            length(1, 128),
+            form("letters, digits and ._@+=-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=-]*"),
+        ),
+        refusal=Refusal(code="iam.bad_name"),
+    )
+)
+
+
+def require_active(context: AdminContext) -> None:
+    """Raises Conflict meta.version_needed."""
+    if context.meta.version(CONTROL_GROUP) < VERSION:
+        raise too_early("managing policies, roles and the limits of keys", VERSION)
+
+
+async def change(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
+    """Returns once this node's copy shows the change. Raises the errors of ChangeIam."""
+    require_active(context)
+    await context.meta.control(ChangeIam(edits=edits, key=key), deadline=context.deadline())
+    await context.meta.refresh_view(deadline=context.deadline())
+
+
+async def current(context: AdminContext, kind: Entity, name: str) -> Attributes:
+    """Returns the attributes after every acknowledged change. Raises NotFound iam.not_found."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    if not (attributes := context.meta.view.iam(kind, name)):
+        raise not_found(kind, name)
+    return attributes
+
+
+def creation(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
+    """Raises InvalidArgument iam.bad_name."""
+    _NAME.check(name)
+    return edit_of(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
+
+
+async def put(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> None:
+    """Creates the entity, or sets these attributes if it exists."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    exists = context.meta.view.iam(kind, name)
+    await change(context, edit_of(kind, name, attributes) if exists else creation(context, kind, name, attributes))
+
+
+def references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
+    return {kind.reference(name): YES for name in names}
+
+
+def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
+    """Returns the edits that give each of these entities a reference, or take it away."""
+    return [edit_of(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
+
+
+async def checked_policy(document: str) -> str:
+    """Returns the document without the space around it. Raises InvalidArgument access.malformed_policy."""
+    _ = await in_turns(read_policy(document.strip().encode(), None))
+    return document.strip()

@@ -1,0 +1,248 @@
+"""The Iam service: named policies, groups, roles and OIDC providers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import ssl
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from dwd.api.admin import iam, users
+from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.api.admin.rpc.servicer import key_message
+from dwd.base.errors import InvalidArgument, NotFound, Unavailable
+from dwd.base.units import KIB, format_duration
+from dwd.meta.core.control.iam import entities
+from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, edit_of
+from dwd.net.http.tls import new_client_context
+from dwd.objects.access.principals import ROLE, user_arn
+from dwd.objects.iam import oidc
+from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, sealing_key
+from dwd.objects.iam.key_use import last_uses
+from dwd.objects.iam.policies import BUILT_IN, document_of
+from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
+from dwd.pb.admin.v1 import iam_pb2 as pb
+
+M = TypeVar("M")
+CLAIMS_MAX = 50
+CLAIM_CHARACTERS_MAX = 512
+PROVIDER_CHARACTERS_MAX = 128 * KIB
+
+
+class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
+    async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
+        await iam.put(
+            self._context, Entity.POLICY, request.name, {DOCUMENT: await iam.checked_policy(request.document)}
+        )
+        return self._policy(request.name)
+
+    async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
+        await (self._refresh() if request.name in BUILT_IN else iam.current(self._context, Entity.POLICY, request.name))
+        policy = self._policy(request.name)
+        policy.document = document_of(self._context.meta.view, request.name)
+        return policy
+
+    async def ListIamPolicies(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamPoliciesReply:
+        own = await self._all(Entity.POLICY, self._policy)
+        return pb.ListIamPoliciesReply(policies=[*map(self._policy, BUILT_IN), *own])
+
+    async def DeleteIamPolicy(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
+        if request.name in BUILT_IN:
+            raise InvalidArgument("iam.built_in", f"policy {request.name} is built in", hint="detach it instead")
+        return await self._delete(Entity.POLICY, request.name)
+
+    async def AttachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
+        return await self._attach(request, present=True)
+
+    async def DetachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
+        return await self._attach(request, present=False)
+
+    async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
+        group = iam.creation(self._context, Entity.GROUP, request.name, iam.references(Entity.POLICY, request.policies))
+        members = await self._links(Entity.USER, Entity.GROUP.reference(request.name), request.users)
+        await iam.change(self._context, group, *members)
+        return self._group(request.name)
+
+    async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
+        return pb.ListIamGroupsReply(groups=await self._all(Entity.GROUP, self._group))
+
+    async def SetIamGroup(self, request: pb.SetIamGroupRequest, context: Context) -> pb.IamGroup:
+        reference = Entity.GROUP.reference(request.name)
+        await iam.change(
+            self._context, *await self._links(Entity.USER, reference, request.add_users, request.remove_users)
+        )
+        return self._group(request.name)
+
+    async def DeleteIamGroup(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
+        return await self._delete(Entity.GROUP, request.name)
+
+    async def CreateIamRole(self, request: pb.CreateIamRoleRequest, context: Context) -> pb.IamRole:
+        if bool(request.provider) != bool(request.claims):
+            message = "a provider and conditions on its claims are required together"
+            raise InvalidArgument("iam.bad_role", message, hint="to accept all tokens, use the condition sub=*")
+        attributes = {
+            **iam.references(Entity.POLICY, request.policies),
+            **iam.references(Entity.PROVIDER, filter(None, [request.provider])),
+            **_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
+            entities.GENERATION: secrets.token_hex(8),
+        }
+        role = iam.creation(self._context, Entity.ROLE, request.name, attributes)
+        trusted = await self._links(Entity.USER, Entity.ROLE.reference(request.name), request.users)
+        await iam.change(self._context, role, *trusted)
+        _ = await sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
+        return self._role(request.name)
+
+    async def ListIamRoles(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamRolesReply:
+        return pb.ListIamRolesReply(roles=await self._all(Entity.ROLE, self._role))
+
+    async def SetIamRole(self, request: pb.SetIamRoleRequest, context: Context) -> pb.IamRole:
+        if not Entity.PROVIDER.among(await iam.current(self._context, Entity.ROLE, request.name)) and request.claims:
+            message = f"role {request.name} has no provider, so it takes no conditions on claims"
+            raise InvalidArgument("iam.bad_role", message, hint="create a role with a provider")
+        changes = _role_limits(request.claims, request.seconds_max)
+        if request.HasField("enabled"):
+            changes[entities.DISABLED] = "" if request.enabled else entities.YES
+        if request.revoke_sessions or request.claims or changes.get(entities.DISABLED):
+            changes[entities.GENERATION] = secrets.token_hex(8)
+        reference = Entity.ROLE.reference(request.name)
+        trusted = await self._links(Entity.USER, reference, request.add_users, request.remove_users)
+        await iam.change(self._context, edit_of(Entity.ROLE, request.name, changes), *trusted)
+        return self._role(request.name)
+
+    async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
+        await self._refresh()
+        reference = Entity.ROLE.reference(request.name)
+        trusted = iam.links(Entity.USER, self._holders(Entity.USER, reference), reference, present=False)
+        return await self._delete(Entity.ROLE, request.name, *trusted)
+
+    async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
+        iam.require_active(self._context)
+        attributes = {
+            entities.ISSUER: request.issuer,
+            entities.AUDIENCES: json.dumps(list(request.audiences)),
+            entities.AUTHORITY: request.authority,
+            entities.KEYS: request.key_set,
+        }
+        await _require_usable(oidc.Provider.of(attributes))
+        await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
+        return self._provider(request.name)
+
+    async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
+        return pb.ListOidcProvidersReply(providers=await self._all(Entity.PROVIDER, self._provider))
+
+    async def DeleteOidcProvider(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
+        return await self._delete(Entity.PROVIDER, request.name)
+
+    async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
+        row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
+        await self._refresh()
+        key = key_message(meta.view, row, await last_uses(meta, self._context.clock))
+        key.policy = meta.view.iam(Entity.KEY, row.access_key).get(DOCUMENT, "")
+        return key
+
+    async def _attach(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
+        named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}
+        reference, edits = Entity.POLICY.reference(request.name), []
+        for kind, names in named.items():
+            edits += await (self._links(kind, reference, names) if present else self._links(kind, reference, (), names))
+        if not edits:
+            raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
+        await iam.change(self._context, *edits)
+        return self._policy(request.name)
+
+    async def _links(
+        self, kind: Entity, reference: str, added: Sequence[str], removed: Sequence[str] = ()
+    ) -> list[entities.IamEdit]:
+        """Raises NotFound if a reference to remove is absent, so that a typo does not pass for a revocation."""
+        if removed:
+            await self._refresh()
+        for name in removed:
+            if reference not in self._context.meta.view.iam(kind, name):
+                message = f"{kind.label} {name[:128]!r} does not have {reference[:140].replace(':', ' ', 1)}"
+                raise NotFound("iam.not_linked", message, hint=f"see `dwctl {kind.label} list`")
+        return [*iam.links(kind, added, reference, present=True), *iam.links(kind, removed, reference, present=False)]
+
+    async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
+        await iam.change(self._context, *before, edit_of(kind, name, {}, Verb.DELETE))
+        return pb.DeleteIamReply()
+
+    async def _all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
+        await self._refresh()
+        found = []
+        for name in self._context.meta.view.iam_names(kind):
+            found.append(message(name))
+            await asyncio.sleep(0)
+        return found
+
+    async def _refresh(self) -> None:
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+
+    def _holders(self, kind: Entity, reference: str) -> list[str]:
+        return self._context.meta.view.iam_names(kind, reference)
+
+    def _policy(self, name: str) -> pb.IamPolicy:
+        kinds = Entity.USER, Entity.GROUP, Entity.ROLE
+        held = [self._holders(kind, Entity.POLICY.reference(name)) for kind in kinds]
+        return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=held[0], groups=held[1], roles=held[2])
+
+    def _group(self, name: str) -> pb.IamGroup:
+        policies = Entity.POLICY.among(self._context.meta.view.iam(Entity.GROUP, name))
+        return pb.IamGroup(name=name, users=self._holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies)
+
+    def _role(self, name: str) -> pb.IamRole:
+        role = self._context.meta.view.iam(Entity.ROLE, name)
+        claims = json.loads(role.get(entities.CLAIMS, "{}"))
+        return pb.IamRole(
+            name=name,
+            arn=user_arn(ROLE + name),
+            enabled=entities.DISABLED not in role,
+            policies=Entity.POLICY.among(role),
+            users=self._holders(Entity.USER, Entity.ROLE.reference(name)),
+            provider="".join(Entity.PROVIDER.among(role)[-1:]),
+            claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
+            seconds_max=int(role.get(entities.SECONDS_MAX, 0)),
+        )
+
+    def _provider(self, name: str) -> pb.OidcProvider:
+        found = self._context.meta.view.iam(Entity.PROVIDER, name)
+        audiences = json.loads(found.get(entities.AUDIENCES, "[]"))
+        return pb.OidcProvider(name=name, issuer=found.get(entities.ISSUER, ""), audiences=audiences)
+
+
+def _role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
+    """Returns the attributes for what was given."""
+    if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
+        message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
+        raise InvalidArgument("iam.bad_role", message, hint="choose a maximum in that range")
+    conditions = defaultdict[str, list[str]](list)
+    for text in claims:
+        name, _, pattern = text.partition("=")
+        if not (name and pattern) or len(text) > CLAIM_CHARACTERS_MAX or len(claims) > CLAIMS_MAX:
+            hint = f"use the form CLAIM=PATTERN, at most {CLAIMS_MAX} times"
+            raise InvalidArgument("iam.bad_role", f"invalid condition: {text[:64]!r}", hint=hint)
+        conditions[name].append(pattern)
+    given = {entities.CLAIMS: claims and json.dumps(conditions), entities.SECONDS_MAX: seconds}
+    return {name: str(value) for name, value in given.items() if value}
+
+
+async def _require_usable(provider: oidc.Provider) -> None:
+    texts = provider.issuer, provider.authority, provider.keys, *provider.audiences
+    if not provider.issuer or not provider.audiences or not all(provider.audiences):
+        raise InvalidArgument(
+            "oidc.incomplete", "an issuer and an audience are required", hint="see iss and aud in a token"
+        )
+    if sum(map(len, texts)) > PROVIDER_CHARACTERS_MAX:
+        raise InvalidArgument(
+            "oidc.too_large", "the certificates and keys are too large", hint="pass only those in use"
+        )
+    try:
+        _ = provider.authority and new_client_context(provider.authority.encode())
+    except (ssl.SSLError, ValueError):
+        raise InvalidArgument("oidc.bad_authority", "the CA file has no certificate", hint="pass it in PEM") from None
+    try:
+        _ = await oidc.published_keys(provider)
+    except Unavailable as error:  # a client would repeat the call
+        raise InvalidArgument("oidc.unusable", error.message, hint="check the issuer, or pass its CA or keys") from None

@@ -1,0 +1,34 @@
+"""Writes an error in the form that its client reads: that of S3, that of STS, or a page for a browser."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.errors import S3Error, error_document, error_headers, s3_error
+from dwd.api.s3.exchange import XML_TYPE, Reply
+from dwd.api.s3.sts.documents import error_response
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.errors import DwError
+from dwd.objects.s3protocol.xml_write import element
+
+
+def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
+    """Also notes the error in the record."""
+    answer, content_type = s3_error(error), XML_TYPE
+    if record.operation == Operation.STS.value:
+        answer, document = error_response(error, record.request_id)
+    elif record.operation == Operation.WEBSITE.value:
+        document, content_type = _page(error, answer, record.request_id), "text/html; charset=utf-8"
+    else:
+        document = error_document(error, answer, resource=target.partition("?")[0], request_id=record.request_id)
+    record.error, record.s3_error = error.code, answer.code
+    return Reply(
+        status=answer.status, headers={"Content-Type": content_type, **error_headers(error, answer)}, body=document
+    )
+
+
+def _page(error: DwError, answer: S3Error, request_id: str) -> bytes:
+    title = f"{answer.status} {answer.code}"
+    content = (
+        element("h1", title) + element("p", answer.message or error.message) + element("p", f"Request {request_id}")
+    )
+    return f'<!DOCTYPE html>\n<html lang="en">{element("title", title)}{content}</html>\n'.encode()

@@ -1,0 +1,21 @@
+"""Opens the sockets of the S3 port."""
+
+from __future__ import annotations
+
+import socket
+
+from dwd.api.s3.options import GatewayOptions
+from dwd.base.errors import Unavailable
+from dwd.net.http.sockets import listening_sockets
+
+
+async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
+    """Listen as `listening_sockets` does. Raises Unavailable gateway.cannot_listen."""
+    try:
+        return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
+    except OSError as error:
+        raise Unavailable(
+            "gateway.cannot_listen",
+            f"cannot listen on {options.host}:{options.port}: {error.strerror}",
+            hint="check whether another process uses the port, or change the S3 port in the configuration",
+        ) from error

@@ -1,0 +1,1 @@
+"""The Security Token Service (STS), which answers on the S3 port."""

@@ -1,0 +1,40 @@
+"""Answers STS requests. They arrive unauthenticated, because a signature covers the body, and some have none."""
+
+from __future__ import annotations
+
+import hashlib
+
+from dwd.api.s3.exchange import Exchange, Reply
+from dwd.api.s3.sts import documents
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.net.middleware.request import Effect
+
+BODY_BYTES_MAX = 64 * KIB
+
+
+async def handle_sts(exchange: Exchange) -> Reply:
+    """POST /: AssumeRole, AssumeRoleWithWebIdentity, GetCallerIdentity and GetSessionToken."""
+    if exchange.issuer is None:
+        raise InvalidArgument("s3.not_implemented", "This server does not offer STS.")
+    request, body = exchange.request, await exchange.body().read_all(BODY_BYTES_MAX)
+    parameters = documents.read_parameters(exchange.head, body)
+    action, wanted = parameters["Action"], documents.session_request(parameters)
+    request.action = action
+    if action == documents.WEB_IDENTITY:
+        issued = await (await exchange.issuer()).for_web_identity(parameters.get("WebIdentityToken", ""), wanted)
+        request.who, request.credential = issued.session.web_identity, issued.access_key
+        await exchange.middleware.admit(request)
+    else:
+        origin = await exchange.authenticator.authenticate_sts(exchange.head, hashlib.sha256(body).hexdigest(), request)
+        await exchange.middleware.admit(request)
+        if action == "GetCallerIdentity":
+            return _reply(action, documents.identity_result(origin.caller.user, origin.session), request.id)
+        issued = await (await exchange.issuer()).for_key(origin, wanted)
+    request.effect, request.notes = Effect.SIGN_IN, issued.session.describe(issued.access_key)
+    return _reply(action, documents.session_result(issued), request.id)
+
+
+def _reply(action: str, result: str, request_id: str) -> Reply:
+    headers = {"Content-Type": "text/xml", "Cache-Control": "no-store", "x-amzn-RequestId": request_id}
+    return Reply(headers=headers, body=documents.response(action, result, request_id))

@@ -1,0 +1,1 @@
+"""Static websites: their configuration, and the requests to their own domain."""

@@ -1,0 +1,137 @@
+"""Reads and writes a bucket's website configuration.
+
+Source: AWS PutBucketWebsite, "Configuring a webpage redirect".
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from functools import lru_cache
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.json_form import from_json
+from dwd.base.work import Work
+from dwd.objects.core.names import KEY
+from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+KIND = "website"
+RULES_MAX = 50
+_HOST = re.compile(r"([A-Za-z0-9._-]{1,255}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?")
+_FORMS = {
+    "HostName": _HOST,
+    "Protocol": re.compile("https?"),
+    "HttpRedirectCode": re.compile("30[12378]"),
+    "HttpErrorCodeReturnedEquals": re.compile("[45][0-9][0-9]"),
+    "Suffix": re.compile("[^/]+"),
+}
+_REDIRECT = ("HostName", "HttpRedirectCode", "Protocol", "ReplaceKeyPrefixWith", "ReplaceKeyWith")
+Fields = dict[str, str]
+"""The children of an element, under the names that S3 gives them."""
+
+
+@frozen
+class RoutingRule:
+    condition: Fields
+    redirect: Fields
+
+    @property
+    def prefix(self) -> str:
+        return self.condition.get("KeyPrefixEquals", "")
+
+    def applies(self, key: str, status: int = 0) -> bool:
+        """A rule applies either before the object is looked up, or after that has failed with this status."""
+        return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
+
+    def target(self, key: str) -> str:
+        if "ReplaceKeyPrefixWith" in self.redirect:
+            return self.redirect["ReplaceKeyPrefixWith"] + key.removeprefix(self.prefix)
+        return self.redirect.get("ReplaceKeyWith", key)
+
+
+@frozen
+class Website:
+    """It has either `redirect_all`, or an `index`."""
+
+    index: str = ""
+    error: str = ""
+    rules: tuple[RoutingRule, ...] = ()
+    redirect_all: Fields | None = None
+
+
+def read_website(data: bytes) -> Work[Website]:
+    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
+    tree = yield from parse_document(data, "WebsiteConfiguration")
+    _require_known(tree, ("ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"))
+    rules = [rule for one in children(tree, "RoutingRules") for rule in children(one, "RoutingRule")]
+    if len(rules) > RULES_MAX:
+        raise _invalid(f"{len(rules)} routing rules provided, the number of routing rules is limited to {RULES_MAX}.")
+    site = Website(
+        index=_fields(tree, "IndexDocument", ("Suffix",)).get("Suffix", ""),
+        error=_fields(tree, "ErrorDocument", ("Key",)).get("Key", ""),
+        rules=tuple(map(_rule, rules)),
+        redirect_all=_fields(tree, "RedirectAllRequestsTo", ("HostName", "Protocol")) or None,
+    )
+    if site.redirect_all is None and not site.index:
+        raise _invalid("A value for IndexDocument Suffix must be provided if RedirectAllRequestsTo is empty")
+    if site.redirect_all and (site.index or site.error or site.rules or "HostName" not in site.redirect_all):
+        raise _invalid("RedirectAllRequestsTo requires a HostName, and cannot be combined with other elements.")
+    return site
+
+
+@lru_cache(maxsize=1_024)
+def decode_website(stored: bytes) -> Website:
+    """Raises Corrupt."""
+    return from_json(Website, stored)
+
+
+def website_document(site: Website) -> bytes:
+    rules = (_group("Condition", one.condition) + _group("Redirect", one.redirect) for one in site.rules)
+    listed = "".join(f"<RoutingRule>{one}</RoutingRule>" for one in rules)
+    return document(
+        "WebsiteConfiguration",
+        _group("RedirectAllRequestsTo", site.redirect_all or {}),
+        _group("IndexDocument", {"Suffix": site.index} if site.index else {}),
+        _group("ErrorDocument", {"Key": site.error} if site.error else {}),
+        listed and f"<RoutingRules>{listed}</RoutingRules>",
+    )
+
+
+def _rule(tree: Element) -> RoutingRule:
+    _require_known(tree, ("Condition", "Redirect"))
+    condition = _fields(tree, "Condition", ("HttpErrorCodeReturnedEquals", "KeyPrefixEquals"))
+    redirect = _fields(tree, "Redirect", _REDIRECT)
+    if not redirect or redirect.keys() >= {"ReplaceKeyPrefixWith", "ReplaceKeyWith"}:
+        raise _invalid(
+            "A Redirect must not be empty, and can have only one of ReplaceKeyPrefixWith and ReplaceKeyWith."
+        )
+    return RoutingRule(condition=condition, redirect=redirect)
+
+
+def _fields(tree: Element, name: str, known: Collection[str]) -> Fields:
+    found: Fields = {}
+    for group in children(tree, name):
+        _require_known(group, known)
+        found |= {one: text for one in known if (text := text_of(group, one)) is not None}
+    for field, text in found.items():
+        if field in _FORMS and not _FORMS[field].fullmatch(text):
+            raise _invalid(f"The value of {field} is not valid: {text[:64]!r}")
+        if text:
+            KEY.check(text)
+    return found
+
+
+def _require_known(tree: Element, known: Collection[str]) -> None:
+    for child in tree.children:
+        if child.name not in known:
+            raise malformed(f"{tree.name} has no element {child.name[:64]}")
+
+
+def _group(name: str, fields: Mapping[str, str]) -> str:
+    return f"<{name}>{''.join(element(*one) for one in fields.items())}</{name}>" if fields else ""
+
+
+def _invalid(message: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_argument", message)

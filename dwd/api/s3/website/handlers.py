@@ -1,0 +1,117 @@
+"""Serves a bucket as a website, and the operations on its configuration.
+
+Invariant: a request to a website is anonymous, and can only read. Each object that it reads is authorised and audited
+like one of GetObject.
+Source: AWS "Website endpoints", "Configuring an index document".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.api.s3.core.locations import object_path
+from dwd.api.s3.core.object_headers import REDIRECT
+from dwd.api.s3.errors import s3_error
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.operations import object_get, object_head
+from dwd.api.s3.website.configuration import KIND, Website, decode_website, read_website, website_document
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.json_form import to_json
+from dwd.base.units import KIB
+from dwd.net.middleware.request import Effect
+from dwd.objects.s3protocol.encoding import encode
+
+DOCUMENT_BYTES_MAX = 128 * KIB
+_ABSENT = (NotFound, PermissionDenied)
+"""Whoever may not list a bucket is not told that a key is missing."""
+
+
+async def handle_get(exchange: Exchange) -> Reply:
+    """GET /bucket?website: GetBucketWebsite."""
+    return xml_reply(website_document(_website(exchange, await exchange.kept_document(KIND))))
+
+
+async def handle_put(exchange: Exchange) -> Reply:
+    await exchange.keep_document(KIND, to_json(await exchange.document(read_website, DOCUMENT_BYTES_MAX)))
+    return Reply()
+
+
+async def handle_delete(exchange: Exchange) -> Reply:
+    await exchange.keep_document(KIND, b"")
+    return Reply(status=204)
+
+
+async def handle_page(exchange: Exchange) -> Reply:
+    """GET and HEAD of anything below the website domain."""
+    head = exchange.head
+    if head.method not in {"GET", "HEAD"}:
+        raise InvalidArgument("s3.method_not_allowed", "A website can only be read.", allow="GET, HEAD")
+    _ = await exchange.objects.bucket(exchange.caller, head.bucket, action=None, deadline=exchange.deadline())
+    site = _website(exchange, exchange.objects.known_document(head.bucket, KIND))
+    if site.redirect_all:
+        return _redirect(exchange, site.redirect_all, head.key, head.raw_query)
+    if routed := _routed(exchange, site):
+        return routed
+    is_folder = not head.key or head.key.endswith("/")
+    try:
+        reply = await _read(exchange, head.key + site.index if is_folder else head.key, head.headers, head.method)
+    except DwError as error:
+        if isinstance(error, _ABSENT) and not is_folder and await _try(exchange, f"{head.key}/{site.index}", "HEAD"):
+            return Reply(status=302, headers={"Location": f"{object_path('', head.key)}/"})
+        return await _instead_of(exchange, site, error)
+    if location := reply.headers.get(REDIRECT):
+        if reply.stream is not None:
+            await reply.stream.aclose()
+        return Reply(status=301, headers={"Location": location})
+    return reply
+
+
+async def _instead_of(exchange: Exchange, site: Website, error: DwError) -> Reply:
+    """Raises the error unless the website has a redirect or a page for it."""
+    status = s3_error(error).status
+    if routed := _routed(exchange, site, status):
+        return routed
+    if not (
+        site.error and isinstance(error, _ABSENT) and (page := await _try(exchange, site.error, exchange.head.method))
+    ):
+        raise error
+    return replace(
+        page, status=status, headers={one: text for one, text in page.headers.items() if one.startswith("Content-")}
+    )
+
+
+def _routed(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
+    key = exchange.head.key
+    rule = next((one for one in site.rules if one.applies(key, status)), None)
+    return _redirect(exchange, rule.redirect, rule.target(key), exchange.head.raw_query) if rule else None
+
+
+def _redirect(exchange: Exchange, to: Mapping[str, str], key: str, query: str) -> Reply:
+    scheme = to.get("Protocol") or ("https" if exchange.has_tls else "http")
+    location = f"{scheme}://{to.get('HostName') or exchange.head.headers['host']}/{encode(key, keep='/')}"
+    is_kept = query and query.isascii() and query.isprintable()
+    return Reply(
+        status=int(to.get("HttpRedirectCode", 301)),
+        headers={"Location": f"{location}?{query}" if is_kept else location},
+    )
+
+
+async def _try(exchange: Exchange, key: str, method: str) -> Reply | None:
+    with suppress(NotFound, PermissionDenied, InvalidArgument):
+        return await _read(exchange, key, {}, method)
+    return None
+
+
+async def _read(exchange: Exchange, key: str, headers: Mapping[str, str], method: str) -> Reply:
+    inner = replace(exchange, head=replace(exchange.head, key=key, headers=headers))
+    async with exchange.part(Effect.READ, inner.head.bucket, key, ""):
+        return await (object_head.handle if method == "HEAD" else object_get.handle)(inner)
+
+
+def _website(exchange: Exchange, stored: bytes) -> Website:
+    if not stored:
+        message = "The specified bucket does not have a website configuration"
+        raise NotFound("s3.no_website", message, bucket=exchange.head.bucket)
+    return decode_website(stored)

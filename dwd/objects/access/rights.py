@@ -1,0 +1,24 @@
+"""The policies that a caller brings along, as opposed to those of a bucket."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import field
+
+from dwd.base.frozen import frozen
+from dwd.objects.access.policy import Policy
+
+
+@frozen
+class Rights:
+    """Two are equal if they were read from the same documents."""
+
+    attached: Policy = field(compare=False)
+    """All statements of the policies of the user and its groups, or of the role."""
+    limits: tuple[Policy, ...] = field(default=(), compare=False)
+    """The policies of the key and of the session. Each has to allow a request, and none adds a right."""
+    creates_buckets: bool = True
+    """Whether the caller may create buckets without a policy that allows it."""
+    claims: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
+    """The condition keys that a session adds."""
+    documents: tuple[str, ...] = field(default=(), repr=False)

@@ -1,0 +1,151 @@
+"""Decides who gets a session, and issues it. This is the work behind the STS API."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, InvalidArgument, PermissionDenied
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.limits import CALL_SECONDS
+from dwd.meta.client import MetaClient
+from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetUserState
+from dwd.meta.core.control.iam.entities import CLAIMS, DISABLED, GENERATION, SECONDS_MAX, VERSION, Attributes, Entity
+from dwd.meta.core.control.queries import ListAccessKeys
+from dwd.meta.core.control.rows import Standing
+from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
+from dwd.net.keys.keyring import Keyring
+from dwd.objects.access import keys
+from dwd.objects.access.context import VALUE_CHARS_MAX
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.patterns import Pattern, parts_of
+from dwd.objects.access.principals import role_named
+from dwd.objects.authentication import Credential
+from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
+from dwd.objects.iam.sessions import SESSION_PREFIX, STS_USER, Issued, Session, SessionRequest, digest_of, seal
+from dwd.runtime.turns import in_turns
+
+SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
+POLICY_CHARACTERS_MAX = 2_048
+SUBJECT_CHARACTERS_MAX = 255
+
+
+class SessionIssuer:
+    """Its methods raise InvalidArgument, PermissionDenied sts.access_denied, and Unavailable."""
+
+    def __init__(self, meta: MetaClient, keyring: Keyring, clock: Clock) -> None:
+        self._meta, self._keyring, self._clock = meta, keyring, clock
+        self._verifier = TokenVerifier(clock)
+        self._sealing: AccessKey | None = None
+        self._choosing = asyncio.Lock()
+
+    async def for_key(self, origin: Credential, request: SessionRequest) -> Issued:
+        """The session ends no later than the key does."""
+        if origin.session is not None:
+            raise PermissionDenied("sts.access_denied", "Temporary credentials cannot be used to get another session.")
+        name, role = await self._role(request) if request.role_arn else ("", {})
+        if name and Entity.ROLE.reference(name) not in self._meta.view.iam(Entity.USER, origin.caller.user):
+            raise _not_trusted(request)
+        session = await self._session(request, name, role)
+        expires_unix_ms = min(session.expires_unix_ms, origin.expires_unix_ms or session.expires_unix_ms)
+        key, digest = origin.caller.access_key, digest_of(origin.secret)
+        return await self._issue(replace(session, key=key, key_digest=digest, expires_unix_ms=expires_unix_ms))
+
+    async def for_web_identity(self, token: str, request: SessionRequest) -> Issued:
+        """Also raises what `TokenVerifier.verify` raises."""
+        name, role = await self._role(request)
+        (provider,) = Entity.PROVIDER.among(role)[-1:] or [""]
+        if not (attributes := self._meta.view.iam(Entity.PROVIDER, provider)):
+            raise _not_trusted(request)
+        claims = await self._verifier.verify(Provider.of(attributes), token)
+        subject = claims["sub"]
+        is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
+        if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
+            raise _not_trusted(request)
+        kept = tuple((one, _values(claims, one)) for one in sorted(keys.CLAIMS) if one in claims)
+        return await self._issue(replace(await self._session(request, name, role), provider=provider, claims=kept))
+
+    async def _role(self, request: SessionRequest) -> tuple[str, Attributes]:
+        if not (name := role_named(request.role_arn)):
+            raise InvalidArgument("sts.validation", "RoleArn must have the form arn:aws:iam:::role/NAME.")
+        freshness = self._meta.freshness
+        if not freshness.is_fresh():
+            await freshness.ensure()
+        role = self._meta.view.iam(Entity.ROLE, name[:255])
+        if not role or DISABLED in role:
+            raise _not_trusted(request)
+        return name, role
+
+    async def _session(self, request: SessionRequest, name: str, role: Attributes) -> Session:
+        most = int(role.get(SECONDS_MAX, SECONDS_LIMIT))
+        seconds = min(SECONDS_DEFAULT, most) if request.seconds is None else request.seconds
+        if not SECONDS_MIN <= seconds <= most:
+            raise InvalidArgument("sts.validation", f"DurationSeconds must be between {SECONDS_MIN} and {most}.")
+        if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
+            raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
+        if request.policy:
+            _ = await in_turns(read_policy(policy.encode(), None))
+        return Session(
+            secret=new_access_key().secret,
+            expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
+            name=request.name,
+            policy=policy,
+            role=name,
+            generation=role.get(GENERATION, ""),
+        )
+
+    async def _issue(self, session: Session) -> Issued:
+        if self._meta.version(CONTROL_GROUP) < VERSION:
+            raise too_early("STS", VERSION)
+        access_key = SESSION_PREFIX + new_access_key().id[len(SESSION_PREFIX) :]
+        return Issued(
+            access_key=access_key, token=seal(session, access_key, await self._sealing_key()), session=session
+        )
+
+    async def _sealing_key(self) -> AccessKey:
+        async with self._choosing:
+            if self._sealing is None or self._meta.view.access_key(self._sealing.id).key is None:
+                self._sealing = await sealing_key(self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS)
+            return self._sealing
+
+
+async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
+    """Returns the key that seals session tokens, and creates it if there is none."""
+    if found := (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys:
+        secret = decrypt_secret(keyring.for_purpose(PURPOSE), found[0].access_key, found[0].sealed_secret)
+        key = AccessKey(id=found[0].access_key, secret=secret)
+    else:
+        with suppress(AlreadyExists):
+            await meta.control(CreateUser(name=STS_USER), deadline=deadline)
+        await meta.control(SetUserState(name=STS_USER, standing=Standing.DISABLED), deadline=deadline)
+        key = new_access_key()
+        command = CreateAccessKey(access_key=key.id, user=STS_USER, sealed_secret=encrypt_secret(keyring, key))
+        await meta.control(command, deadline=deadline)
+    await meta.refresh_view(deadline=deadline)
+    return key
+
+
+def meets(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
+    """Returns whether each named claim has a value that matches one of its patterns."""
+    return all(
+        any(Pattern(parts_of(pattern)).matches(value) for pattern in patterns for value in _values(claims, name))
+        for name, patterns in conditions.items()
+    )
+
+
+def _values(claims: Claims, name: str) -> tuple[str, ...]:
+    """Returns the values of a claim as text. Objects, and texts that no policy could compare, have none."""
+    found = claims.get(name)
+    values = (one for one in (found if isinstance(found, list) else [found]) if isinstance(one, str | int | float))
+    texts = (one if isinstance(one, str) else json.dumps(one) for one in values)
+    return tuple(one for one in texts if len(one) <= VALUE_CHARS_MAX and one.isprintable())
+
+
+def _not_trusted(request: SessionRequest) -> PermissionDenied:
+    """Does not tell whether the role exists."""
+    return PermissionDenied("sts.access_denied", f"Not authorized to assume the role {request.role_arn[:128]}.")

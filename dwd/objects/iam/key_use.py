@@ -1,0 +1,71 @@
+"""Records when each access key was last used in this region, to within an hour."""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.iam.entities import VERSION
+from dwd.meta.records import Records
+from dwd.net.middleware.request import Request
+from dwd.runtime.worker import Progress
+
+KIND = "key.used"
+RECORDS = 256
+"""Keys share this many records, so that they cannot use up those of the control group."""
+RESOLUTION_MS = 3_600_000
+KEYS_MAX = 100_000
+
+
+@frozen
+class Uses:
+    unix_ms: dict[str, int]
+
+
+async def last_uses(meta: MetaClient, clock: Clock) -> dict[str, int]:
+    """Returns the time of the last use by access key id."""
+    records = Records(KIND, Uses, meta=meta, clock=clock)
+    return {key: at async for one in records.each() for key, at in one.value.unix_ms.items()}
+
+
+class KeyUseRecorder:
+    """Observes requests, and as a `Worker` stores what it saw."""
+
+    name = "keys.last_use"
+    idle_seconds = 60.0
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._records = Records(KIND, Uses, meta=meta, clock=clock)
+        self._seen: set[str] = set()
+        self._stored: dict[str, int] = {}
+
+    def observe(self, request: Request) -> None:
+        if request.credential not in self._seen and request.who.startswith("user/") and len(self._seen) < KEYS_MAX:
+            self._seen.add(request.credential)
+
+    async def work(self) -> Progress:
+        if not self._seen or self._meta.version(CONTROL_GROUP) < VERSION:
+            return Progress.IDLE
+        now_ms, due = self._clock.unix_ms(), defaultdict[int, list[str]](list)
+        self._stored = {key: at for key, at in self._stored.items() if now_ms - at < RESOLUTION_MS}
+        self._seen = set(filter(self._exists, self._seen - self._stored.keys()))
+        for key in self._seen:
+            due[zlib.crc32(key.encode()) % RECORDS].append(key)
+        for number, keys in due.items():
+            uses = dict.fromkeys(keys, now_ms)
+            await self._records.update(str(number), partial(self._with, uses))
+            self._stored |= uses
+            self._seen -= uses.keys()
+        return Progress.IDLE
+
+    def _with(self, uses: dict[str, int], old: Uses | None) -> Uses:
+        return Uses(unix_ms={key: at for key, at in (old.unix_ms if old else {}).items() if self._exists(key)} | uses)
+
+    def _exists(self, key: str) -> bool:
+        return self._meta.view.access_key(key).key is not None

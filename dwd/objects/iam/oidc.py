@@ -1,0 +1,208 @@
+"""Verifies the tokens of OpenID Connect providers, and keeps their public keys.
+
+Invariants: only asymmetric algorithms are accepted, and only with a key that the provider has published for that use.
+No address in a token is ever fetched.
+Source: OpenID Connect Core 1.0, section 3.1.3.7; Discovery 1.0, section 4; RFC 8725.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any
+
+import jwt
+from yarl import URL
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.units import KIB
+from dwd.meta.core.control.iam.entities import AUDIENCES, AUTHORITY, ISSUER, KEYS, Attributes
+from dwd.net.http.egress import PRIVATE, EgressPolicy, requested
+from dwd.net.http.sockets import is_loopback
+
+ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
+FETCH_SECONDS = 5.0
+DOCUMENT_BYTES_MAX = 256 * KIB
+REFRESH_SECONDS = 300.0
+"""A key that the provider has withdrawn is accepted for at most this long, while the provider answers."""
+KEEP_SECONDS = 3_600.0
+"""While the provider does not answer, the keys that it last published stay valid for this long."""
+RETRY_SECONDS = 10.0
+"""Tokens that name an unknown key cause at most one request to the provider in this time."""
+LEEWAY_SECONDS = 60
+PROVIDERS_MAX = 100
+_REACH = EgressPolicy(networks=PRIVATE)
+Claims = Mapping[str, Any]
+PublicKey = Mapping[str, Any]
+"""A JSON Web Key."""
+
+
+@frozen
+class Provider:
+    """With `keys`, a JSON Web Key Set, the provider is never asked. `authority` (PEM) replaces the system's CAs."""
+
+    issuer: str
+    audiences: tuple[str, ...]
+    authority: str = ""
+    keys: str = ""
+
+    @classmethod
+    def of(cls, attributes: Attributes) -> Provider:
+        return cls(
+            issuer=attributes[ISSUER],
+            audiences=tuple(json.loads(attributes[AUDIENCES])),
+            authority=attributes.get(AUTHORITY, ""),
+            keys=attributes.get(KEYS, ""),
+        )
+
+
+@dataclass(slots=True)
+class _Published:
+    keys: tuple[PublicKey, ...] = ()
+    fetched_at: float = -math.inf
+    tried_at: float = -math.inf
+    failure: str = ""
+    fetching: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class TokenVerifier:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._published: dict[Provider, _Published] = {}
+
+    async def verify(self, provider: Provider, token: str) -> Claims:
+        """Raises Unauthenticated, PermissionDenied for a token that has only expired, and Unavailable sts.provider."""
+        try:
+            header = jwt.get_unverified_header(token)
+        except (jwt.PyJWTError, ValueError, RecursionError):
+            raise _invalid("it is not a JSON Web Token") from None
+        if (algorithm := header.get("alg")) not in ALGORITHMS:
+            raise _invalid(f"it must be signed with one of {', '.join(ALGORITHMS)}")
+        for key in await self._keys(provider, header.get("kid")):
+            if key.get("alg", algorithm) == algorithm and (claims := _claims(provider, token, key, algorithm)):
+                self._require_current(claims)
+                return claims
+        raise _invalid("it is not signed with a current key of the provider")
+
+    def _require_current(self, claims: Claims) -> None:
+        expires, starts, now = claims["exp"], claims.get("nbf", 0), self._clock.unix_ms() / 1_000
+        if not all(type(one) in {int, float} and abs(one) < math.inf for one in (expires, starts)):
+            raise _invalid("exp and nbf must be numbers")
+        if expires <= now - LEEWAY_SECONDS:
+            raise PermissionDenied("sts.expired_identity_token", "The web identity token has expired.")
+        if starts > now + LEEWAY_SECONDS:
+            raise _invalid("it is not valid yet")
+
+    async def _keys(self, provider: Provider, wanted: object) -> list[PublicKey]:
+        if len(self._published) >= PROVIDERS_MAX and provider not in self._published:
+            self._published.clear()
+        known, clock = self._published.setdefault(provider, _Published()), self._clock
+
+        def matching(seconds: float) -> list[PublicKey]:
+            is_recent = clock.monotonic() - known.fetched_at < seconds
+            return [one for one in known.keys if is_recent and wanted in (None, one.get("kid"))]
+
+        if found := matching(KEEP_SECONDS if known.fetching.locked() else REFRESH_SECONDS):
+            return found
+        async with known.fetching:
+            if clock.monotonic() - known.tried_at >= RETRY_SECONDS:
+                try:
+                    known.keys, known.fetched_at, known.failure = await published_keys(provider), clock.monotonic(), ""
+                except DwError as error:
+                    known.failure = error.message
+                known.tried_at = clock.monotonic()
+        if not (found := matching(KEEP_SECONDS)) and known.failure:
+            raise Unavailable("sts.provider", known.failure)
+        return found
+
+
+async def published_keys(provider: Provider) -> tuple[PublicKey, ...]:
+    """Raises Unavailable sts.provider, and InvalidArgument oidc.bad_keys for keys that were given."""
+    if provider.keys:
+        with suppress(ValueError, RecursionError):
+            if keys := _signing_keys(json.loads(provider.keys)):
+                return keys
+        raise InvalidArgument("oidc.bad_keys", "the key set has no public key for signatures", hint="pass a JWKS file")
+    discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
+    if discovered.get("issuer") != provider.issuer:
+        raise _unusable(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
+    if not (keys := _signing_keys(await _fetch(provider, str(discovered.get("jwks_uri"))))):
+        raise _unusable(provider, "it has published no key for signatures")
+    return keys
+
+
+def is_secure(url: str) -> bool:
+    """Returns whether nobody on the way can change what is fetched from there."""
+    with suppress(ValueError):
+        parsed = URL(url)
+        is_local = parsed.host == "localhost" or is_loopback(parsed.host or "")
+        return bool(parsed.host) and (parsed.scheme == "https" or (parsed.scheme == "http" and is_local))
+    return False
+
+
+async def _fetch(provider: Provider, url: str) -> Mapping[str, Any]:
+    if not is_secure(url):
+        raise _unusable(provider, "it does not offer its keys over HTTPS")
+    received, authority = bytearray(), provider.authority.encode()
+    try:
+        async with requested("GET", url, reach=_REACH, authority=authority, seconds=FETCH_SECONDS) as answer:
+            async for piece in answer.content.iter_any():
+                received += piece
+                if len(received) > DOCUMENT_BYTES_MAX:
+                    break
+    except DwError as error:
+        raise _unusable(provider, error.message) from None
+    if answer.status != HTTPStatus.OK:
+        raise _unusable(provider, f"it returned status {answer.status}")
+    with suppress(ValueError, RecursionError):
+        if len(received) <= DOCUMENT_BYTES_MAX and isinstance(document := json.loads(received), dict):
+            return document
+    raise _unusable(provider, f"its response is not a JSON object of at most {DOCUMENT_BYTES_MAX:,} bytes")
+
+
+def _signing_keys(key_set: object) -> tuple[PublicKey, ...]:
+    listed = key_set.get("keys") if isinstance(key_set, dict) else None
+    keys = [one for one in listed if isinstance(one, dict)] if isinstance(listed, list) else []
+    return tuple(
+        one
+        for one in keys
+        if one.get("kty") in ("RSA", "EC", "OKP") and one.get("use", "sig") == "sig" and "d" not in one
+    )
+
+
+def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> Claims | None:
+    """Returns None unless this key has signed the token. Times are left to the caller, which has the clock."""
+    try:
+        usable = jwt.PyJWK(dict(key), algorithm)
+    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+        return None
+    try:
+        claims: Claims = jwt.decode(
+            token,
+            usable,
+            algorithms=[algorithm],
+            audience=provider.audiences,
+            issuer=provider.issuer,
+            options={"require": ["exp", "sub"], "verify_exp": False, "verify_nbf": False, "verify_iat": False},
+        )
+    except (jwt.InvalidSignatureError, jwt.InvalidKeyError):
+        return None
+    except (jwt.PyJWTError, RecursionError) as error:
+        raise _invalid(str(error)[:200]) from None
+    return claims
+
+
+def _invalid(why: str) -> Unauthenticated:
+    return Unauthenticated("sts.invalid_identity_token", f"The web identity token is invalid: {why}.")
+
+
+def _unusable(provider: Provider, why: str) -> Unavailable:
+    message = f"cannot get the keys of the OIDC provider {provider.issuer}: {why}"
+    return Unavailable("sts.provider", message, hint="check the provider, and its entry in `dwctl oidc list`")

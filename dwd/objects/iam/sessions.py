@@ -1,0 +1,130 @@
+"""Seals and opens session tokens. A token holds all that is known of its session, so issuing one stores nothing.
+
+    token = base64url(format: 1 byte | id of the sealing key: 20 | salt: 16 | AES-256-GCM of the deflated JSON)
+
+The sealing key is an access key of the disabled user STS_USER. So regions share it, and backups and rotations of the
+keyring cover it. Each token is encrypted under a key of its own, which is derived with HKDF from that secret, the salt
+and the session's access key id.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import os
+import zlib
+from dataclasses import field
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from dwd.base.errors import InvalidArgument, Unauthenticated
+from dwd.base.frozen import frozen
+from dwd.base.json_form import from_json, to_json
+from dwd.net.keys.access_keys import ID_CHARS, AccessKey
+
+STS_USER = "_sts"
+"""It also owns the buckets that sessions of roles create."""
+SESSION_PREFIX = "DWST"
+"""Begins the access key id of every session, and of nothing else."""
+TOKEN_CHARACTERS_MAX = 8_000
+"""Proxies commonly accept header lines of 8 KiB."""
+_FORMAT = b"\x01"
+_SALT_BYTES = 16
+_HEAD_BYTES = len(_FORMAT) + ID_CHARS + _SALT_BYTES
+_NONCE = bytes(12)
+"""It can be fixed, because no key is used twice."""
+
+
+@frozen
+class Session:
+    """It stems either from an access key (`key`) or from the token of an OIDC provider (`provider`)."""
+
+    secret: str = field(repr=False)
+    expires_unix_ms: int
+    name: str = ""
+    policy: str = ""
+    key: str = ""
+    key_digest: str = ""
+    """A later key with the same id does not bring the session back."""
+    role: str = ""
+    generation: str = ""
+    """That of the role. Revoking its sessions changes it."""
+    provider: str = ""
+    claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
+
+    @property
+    def web_identity(self) -> str:
+        """Names whoever has presented the OIDC token, for the audit log."""
+        return f"oidc/{self.provider}/{dict(self.claims)['sub'][0]}"
+
+    def describe(self, access_key: str) -> str:
+        """Returns words for the audit log."""
+        return f"session={access_key} " + (f"role={self.role} name={self.name} " if self.role else "")
+
+
+@frozen
+class SessionRequest:
+    """Without `role_arn`, the session has the rights of the user who asks."""
+
+    role_arn: str = ""
+    name: str = ""
+    seconds: int | None = None
+    policy: str = ""
+
+
+@frozen
+class Issued:
+    access_key: str
+    token: str = field(repr=False)
+    session: Session
+
+
+def digest_of(secret: str) -> str:
+    return hashlib.sha256(secret.encode()).hexdigest()[:32]
+
+
+def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
+    """Raises InvalidArgument sts.too_large."""
+    head = _FORMAT + sealing.id.encode() + os.urandom(_SALT_BYTES)
+    sealed = _cipher(sealing.secret, head, access_key).encrypt(_NONCE, zlib.compress(to_json(session)), None)
+    token = base64.urlsafe_b64encode(head + sealed).decode()
+    if len(token) > TOKEN_CHARACTERS_MAX:
+        raise InvalidArgument("sts.too_large", "The session policy and the claims are too large for a session token.")
+    return token
+
+
+def sealing_key_of(token: str) -> str:
+    """Returns the id of the key that the token claims to be sealed with. Raises Unauthenticated s3.invalid_token."""
+    return _decoded(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
+
+
+def unseal(token: str, access_key: str, secret: str) -> Session:
+    """Takes the secret of the sealing key. Raises Unauthenticated s3.invalid_token."""
+    raw = _decoded(token)
+    try:
+        packed = _cipher(secret, raw[:_HEAD_BYTES], access_key).decrypt(_NONCE, raw[_HEAD_BYTES:], None)
+    except InvalidTag:
+        raise invalid_token() from None
+    return from_json(Session, zlib.decompress(packed))
+
+
+def invalid_token() -> Unauthenticated:
+    return Unauthenticated("s3.invalid_token", "The provided token is malformed or otherwise invalid.")
+
+
+def _decoded(token: str) -> bytes:
+    try:
+        raw = base64.b64decode(token, altchars=b"-_", validate=True) if len(token) <= TOKEN_CHARACTERS_MAX else b""
+    except ValueError:
+        raise invalid_token() from None
+    if len(raw) <= _HEAD_BYTES or not raw.startswith(_FORMAT):
+        raise invalid_token()
+    return raw
+
+
+def _cipher(secret: str, head: bytes, access_key: str) -> AESGCM:
+    info = b"dwd session\0" + access_key.encode(errors="replace")
+    return AESGCM(HKDF(SHA256(), length=32, salt=head, info=info).derive(secret.encode()))
