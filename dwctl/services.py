@@ -34,6 +34,7 @@ if TYPE_CHECKING:
         failover_pb2_grpc,
         geo_pb2_grpc,
         heal_pb2_grpc,
+        iam_pb2_grpc,
         incidents_pb2_grpc,
         jobs_pb2_grpc,
         keys_pb2_grpc,
@@ -130,6 +131,8 @@ class Services:
     validation: cached_property[validation_pb2_grpc.ValidationStub] = _stub("validation", "ValidationStub")
     access_pb = _messages("access")
     access: cached_property[access_pb2_grpc.BucketAccessStub] = _stub("access", "BucketAccessStub")
+    iam_pb = _messages("iam")
+    iam: cached_property[iam_pb2_grpc.IamStub] = _stub("iam", "IamStub")
     devices_pb = _messages("devices")
     devices: cached_property[devices_pb2_grpc.DevicesStub] = _stub("devices", "DevicesStub")
     diagnosis_pb = _messages("diagnosis")

@@ -64,7 +64,7 @@ GIVEN: dict[str, Any] = {
     "RunbookInfo.problems": [],
     "SettingValue.scope": "",
     "SettingsChange.dangers": [],
-    "ShowAccessReply.policy": '{"Statement": []}',
+    **dict.fromkeys(("ShowAccessReply.policy", "AccessKey.policy", "IamPolicy.document"), '{"Statement": []}'),
     "StopDrillsReply.injected": [],
 }
 """Values by message and field. None leaves the field out, and a range repeats its sample.

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from typing import Annotated
 
 import typer
 
+from dwctl.commands.objects.policy import indented
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwd.base.errors import InvalidArgument
@@ -19,13 +19,14 @@ UNSIGNED = "-"
 @app.command(epilog="Example: dwctl access explain bob s3:GetObject photos/cat.jpg --with aws:SourceIp=10.0.0.7")
 def explain(
     sink: Output,
-    user: Annotated[str, typer.Argument(help="A user, or - for anonymous requests.")],
+    user: Annotated[str, typer.Argument(help="A user, role/NAME, or - for anonymous requests.")],
     action: Annotated[str, typer.Argument(help="A policy action, such as s3:GetObject or s3:ListBucket.")],
     where: Annotated[str, typer.Argument(metavar="BUCKET[/KEY]", help="The bucket, or an object in it.")],
     having: Annotated[
         list[str] | None,
         typer.Option("--with", metavar="KEY=VALUE", help="A condition key and its value in the request; repeatable."),
     ] = None,
+    access_key: Annotated[str, typer.Option("--key", help="One of the user's access keys, to apply its limits.")] = "",
     context: ContextOption = None,
 ) -> None:
     """Explain whether a user is allowed an action, and why. Exits 1 if it is denied."""
@@ -33,6 +34,7 @@ def explain(
     with admin(context) as client:
         request = client.access_pb.ExplainAccessRequest(
             user="" if user == UNSIGNED else user,
+            access_key=access_key,
             action=action,
             bucket=bucket,
             key=key,
@@ -57,7 +59,7 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
         *(f"  granted    {one.permission} to {one.grantee}" for one in found.granted),
     ]
     if found.policy:
-        lines += ["policy:", json.dumps(json.loads(found.policy), indent=2, ensure_ascii=False)]
+        lines += ["policy:", indented(found.policy)]
     sink.value(as_document(found), "\n".join(lines))
 
 

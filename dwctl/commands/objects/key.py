@@ -2,27 +2,104 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.objects.policy import indented, read_policy
+from dwctl.credentials import now_unix_ms
+from dwctl.files import blaming
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
+from dwctl.tables import Column, table, when
+from dwd.base.errors import InvalidArgument
+from dwd.base.instants import parse_time
+from dwd.base.user_files import read_secret
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(no_args_is_help=True)
 IdArgument = Annotated[str, typer.Argument(help="The access key ID.")]
 
 
-@app.command(epilog="Example: dwctl key create ann")
+@app.command(epilog="Example: dwctl key create ann --expires 90d")
 def create(
-    client: Client, sink: Output, user: Annotated[str, typer.Argument(help="The user to create the key for.")]
+    client: Client,
+    sink: Output,
+    user: Annotated[str, typer.Argument(help="The user to create the key for.")],
+    given_id: Annotated[str, typer.Option("--id", help="The ID of a key that applications already have.")] = "",
+    secret_file: Annotated[
+        str | None, typer.Option(help="With --id: file whose first line is the secret; - reads standard input.")
+    ] = None,
+    expires: Annotated[
+        str | None, typer.Option(metavar="WHEN", help="A time, or a duration from now such as 90d.")
+    ] = None,
+    policy_file: Annotated[
+        str | None, typer.Option(help="An IAM policy that limits the key to a part of the user's rights.")
+    ] = None,
 ) -> None:
     """Create an access key. The secret is shown only once."""
-    made = client.change(client.stub.CreateAccessKey, client.pb.CreateAccessKeyRequest(user=user))
-    sink.value(
-        as_document(made),
-        f"access key {made.id}\nsecret     {made.secret}\nSave the secret now: it is not shown again.",
+    if bool(given_id) != (secret_file is not None):
+        raise InvalidArgument(
+            "dwctl.usage", "--id and --secret-file are required together", hint="pass both or neither"
+        )
+    request = client.pb.CreateAccessKeyRequest(user=user, id=given_id)
+    if secret_file is not None:
+        with blaming(secret_file):
+            request.secret = read_secret(secret_file)
+    if expires is not None:
+        request.expires_unix_ms = parse_time(expires, now_unix_ms(), ahead=True)
+    if policy_file is not None:
+        request.policy = read_policy(policy_file)
+    made = client.change(client.stub.CreateAccessKey, request)
+    lines = [f"access key {made.id}"]
+    lines += [f"expires    {when(made.expires_unix_ms)}"] if made.expires_unix_ms else []
+    lines += [f"secret     {made.secret}", "Save the secret now: it is not shown again."] if made.secret else []
+    sink.value(as_document(made), "\n".join(lines))
+
+
+@app.command("list", epilog="Example: dwctl key list")
+def list_(client: Client, sink: Output) -> None:
+    """List access keys, with their limits and their last use in this region."""
+    keys = [key for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users for key in user.keys]
+    rows = (
+        (
+            one.id,
+            one.user,
+            state_of(one),
+            "yes" if one.has_policy else "no",
+            _time(one.expires_unix_ms),
+            _time(one.last_used_unix_ms),
+        )
+        for one in keys
     )
+    columns = ("id", "user", "state", Column(name="policy", rank=1), "expires", "last used")
+    sink.table(table("keys", columns, rows), {"keys": [as_document(one) for one in keys]})
+
+
+@app.command(epilog="Example: dwctl key show DWAKEXAMPLE")
+def show(client: Client, sink: Output, key: IdArgument) -> None:
+    """Show an access key with its policy. The secret is not shown."""
+    found = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
+    lines = [
+        f"key {found.id} of user {found.user}, {state_of(found)}",
+        f"  created    {when(found.created_unix_ms)}",
+        f"  expires    {_time(found.expires_unix_ms)}",
+        f"  last used  {_time(found.last_used_unix_ms)}",
+        *(["policy:", indented(found.policy)] if found.policy else []),
+    ]
+    sink.value(as_document(found), "\n".join(lines))
+
+
+def state_of(key: admin_pb2.AccessKey) -> str:
+    if not key.enabled:
+        return "disabled"
+    return "expired" if 0 < key.expires_unix_ms <= now_unix_ms() else "enabled"
+
+
+def _time(unix_ms: int) -> str:
+    return when(unix_ms) if unix_ms else "-"
 
 
 def _set(client: Client, sink: Output, key: str, *, enabled: bool) -> None:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from dwctl.commands.objects.key import state_of
 from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota
 from dwctl.session import Client, YesFlag, as_document
@@ -14,6 +15,7 @@ from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The user's name.")]
+_CREATE_BUCKETS = "Whether the user may create buckets without a policy that allows s3:CreateBucket."
 
 
 @app.command(epilog="Example: dwctl user create ann")
@@ -22,9 +24,11 @@ def create(
     sink: Output,
     name: NameArgument,
     administrator: Annotated[bool, typer.Option("--admin", help="Give the user access to every bucket.")] = False,
+    create_buckets: Annotated[bool, typer.Option(help=_CREATE_BUCKETS)] = True,
 ) -> None:
     """Create a user. Add access keys with `dwctl key create`."""
-    made = client.change(client.stub.CreateUser, client.pb.CreateUserRequest(name=name, admin=administrator))
+    request = client.pb.CreateUserRequest(name=name, admin=administrator, no_new_buckets=not create_buckets)
+    made = client.change(client.stub.CreateUser, request)
     sink.value(as_document(made), f"created user {made.name}\nnext: dwctl key create {made.name}")
 
 
@@ -38,7 +42,7 @@ def list_(client: Client, sink: Output) -> None:
             "yes" if u.admin else "no",
             "yes" if u.enabled else "no",
             when(u.created_unix_ms),
-            ", ".join(k.id + ("" if k.enabled else " (disabled)") for k in u.keys) or "-",
+            ", ".join(k.id + f" ({state_of(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
         )
         for u in found
     )
@@ -65,12 +69,25 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
     what = "administrator" if user.admin else "user"
     lines = [f"{what} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
-    lines += [
-        f"key       {key.id}  {'enabled' if key.enabled else 'disabled'}  created {when(key.created_unix_ms)}"
-        for key in user.keys
-    ]
+    lines += [f"key       {key.id}  {state_of(key)}  created {when(key.created_unix_ms)}" for key in user.keys]
+    linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
+    lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
+    lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets
     lines.append(f"buckets   {', '.join(owned) or 'none'}")
     sink.value({**as_document(user), "buckets": owned}, "\n".join(lines))
+
+
+@app.command("set", epilog="Example: dwctl user set ann --no-create-buckets")
+def set_(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    create_buckets: Annotated[bool, typer.Option("--create-buckets/--no-create-buckets", help=_CREATE_BUCKETS)],
+) -> None:
+    """Set whether a user may create buckets."""
+    user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, no_new_buckets=not create_buckets))
+    where = "only where a policy allows it" if user.no_new_buckets else "unless a policy denies it"
+    sink.value(as_document(user), f"user {name} may create buckets {where}")
 
 
 def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:

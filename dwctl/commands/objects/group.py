@@ -1,0 +1,65 @@
+"""dwctl group: users who share policies."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
+from dwctl.tables import table
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import iam_pb2
+
+app = typer.Typer(no_args_is_help=True)
+NameArgument = Annotated[str, typer.Argument(help="The group's name.")]
+UsersArgument = Annotated[list[str], typer.Argument(help="The users.")]
+
+
+@app.command(epilog="Example: dwctl group create analysts --policy readonly --user ann")
+def create(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    policy: Annotated[list[str] | None, typer.Option(help="A policy to attach; repeatable.")] = None,
+    user: Annotated[list[str] | None, typer.Option(help="A member; repeatable.")] = None,
+) -> None:
+    """Create a group."""
+    _tell(
+        sink, client.change(client.iam.CreateIamGroup, client.iam_pb.IamGroup(name=name, policies=policy, users=user))
+    )
+
+
+@app.command("list", epilog="Example: dwctl group list")
+def list_(client: Client, sink: Output) -> None:
+    """List groups with their policies and members."""
+    found = client.ask(client.iam.ListIamGroups, client.iam_pb.ListIamRequest())
+    rows = ((one.name, ", ".join(one.policies) or "-", ", ".join(one.users) or "-") for one in found.groups)
+    sink.table(table("groups", ("name", "policies", "members"), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl group add analysts bob")
+def add(client: Client, sink: Output, name: NameArgument, users: UsersArgument) -> None:
+    """Add users to a group."""
+    _tell(sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, add_users=users)))
+
+
+@app.command(epilog="Example: dwctl group remove analysts bob")
+def remove(client: Client, sink: Output, name: NameArgument, users: UsersArgument) -> None:
+    """Remove users from a group."""
+    _tell(sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, remove_users=users)))
+
+
+@app.command(epilog="Example: dwctl group delete analysts --yes")
+def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
+    """Delete a group. It must have no members."""
+    confirm(f"Delete group {name}?", yes=yes, name=name)
+    client.change(client.iam.DeleteIamGroup, client.iam_pb.IamName(name=name))
+    sink.value({"deleted": name}, f"deleted group {name}")
+
+
+def _tell(sink: Output, group: iam_pb2.IamGroup) -> None:
+    policies, users = (", ".join(names) or "none" for names in (group.policies, group.users))
+    sink.value(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")

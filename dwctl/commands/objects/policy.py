@@ -1,0 +1,105 @@
+"""dwctl policy: named policies, and whom they are attached to."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.files import blaming
+from dwctl.output import Output, confirm
+from dwctl.session import Client, YesFlag, as_document
+from dwctl.tables import table
+from dwd.base.user_files import read_text
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import iam_pb2
+
+app = typer.Typer(no_args_is_help=True)
+NameArgument = Annotated[str, typer.Argument(help="The policy's name.")]
+UserOption = Annotated[list[str] | None, typer.Option(help="A user; repeatable.")]
+GroupOption = Annotated[list[str] | None, typer.Option(help="A group; repeatable.")]
+RoleOption = Annotated[list[str] | None, typer.Option(help="A role; repeatable.")]
+
+
+@app.command("set", epilog="Example: dwctl policy set reports reports.json")
+def set_(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    file: Annotated[str, typer.Argument(help="An IAM policy in JSON; - reads standard input.")],
+) -> None:
+    """Create a policy, or replace its document."""
+    made = client.change(
+        client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=read_policy(file))
+    )
+    sink.value(as_document(made), f"saved policy {name}, attached to {_holders(made)}")
+
+
+@app.command("list", epilog="Example: dwctl policy list")
+def list_(client: Client, sink: Output) -> None:
+    """List policies, and whom they are attached to."""
+    found = client.ask(client.iam.ListIamPolicies, client.iam_pb.ListIamRequest())
+    rows = ((one.name, "yes" if one.built_in else "no", _holders(one)) for one in found.policies)
+    sink.table(table("policies", ("name", "built in", "attached to"), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl policy show readonly")
+def show(client: Client, sink: Output, name: NameArgument) -> None:
+    """Show a policy's document, and whom it is attached to."""
+    found = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
+    sink.value(as_document(found), f"policy {name}, attached to {_holders(found)}\n{indented(found.document)}")
+
+
+@app.command(epilog="Example: dwctl policy attach readonly --user ann")
+def attach(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    user: UserOption = None,
+    group: GroupOption = None,
+    role: RoleOption = None,
+) -> None:
+    """Attach a policy to users, groups or roles."""
+    request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
+    made = client.change(client.iam.AttachIamPolicy, request)
+    sink.value(as_document(made), f"policy {name} is attached to {_holders(made)}")
+
+
+@app.command(epilog="Example: dwctl policy detach readonly --user ann")
+def detach(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    user: UserOption = None,
+    group: GroupOption = None,
+    role: RoleOption = None,
+) -> None:
+    """Detach a policy from users, groups or roles."""
+    request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
+    made = client.change(client.iam.DetachIamPolicy, request)
+    sink.value(as_document(made), f"policy {name} is attached to {_holders(made)}")
+
+
+@app.command(epilog="Example: dwctl policy delete reports --yes")
+def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
+    """Delete a policy. It must not be attached."""
+    confirm(f"Delete policy {name}?", yes=yes, name=name)
+    client.change(client.iam.DeleteIamPolicy, client.iam_pb.IamName(name=name))
+    sink.value({"deleted": name}, f"deleted policy {name}")
+
+
+def read_policy(file: str) -> str:
+    """Returns a text that is never empty, so that an empty file is refused and not taken for no policy."""
+    with blaming(file):
+        return read_text(file) or " "
+
+
+def indented(document: str) -> str:
+    return json.dumps(json.loads(document), indent=2, ensure_ascii=False)
+
+
+def _holders(policy: iam_pb2.IamPolicy) -> str:
+    named = {"user": policy.users, "group": policy.groups, "role": policy.roles}
+    return ", ".join(f"{kind} {name}" for kind, names in named.items() for name in names) or "nobody"
