@@ -253,6 +253,7 @@ perf-gate: $(READY) ## fail if this tree is slower than the saved run
 perf-cost: $(READY) ## measure the processor time of each kind of request
 ## AGAINST=tree compares; FLAME=folder draws flame graphs
 	$(PY) -m perf.api.bench_cost $(if $(AGAINST),--against $(AGAINST)) $(if $(FLAME),--flame $(FLAME))
+	$(PY) -m perf.api.bench_iam
 
 scale: $(READY) ## measure the control logic at 1 to 1,000 nodes
 ## QUICK=1 is shorter; KEEP=1 saves the table

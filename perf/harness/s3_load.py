@@ -45,6 +45,8 @@ class Load:
     endpoints: Sequence[str]
     access_key: str
     secret_key: str
+    token: str = ""
+    """That of a session."""
     region: str
     bucket: str
     prefix: str
@@ -168,6 +170,7 @@ def run(load: Load) -> Result:
 
 def _store(load: Load, url: str) -> Any:
     trust: Any = {"root_certificate": load.authority} if load.authority else {}
+    session: Any = {"session_token": load.token} if load.token else {}
     return S3Store(
         load.bucket,
         endpoint=url,
@@ -178,6 +181,7 @@ def _store(load: Load, url: str) -> Any:
         disable_bulk_delete=True,
         client_options={"allow_http": True, "timeout": TIMEOUT, **trust},
         retry_config={"max_retries": 0},
+        **session,
     )
 
 

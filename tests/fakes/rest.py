@@ -47,6 +47,9 @@ class MemoryTokens:
         row = self.rows.get(token)
         return row, None if row is None else self.users.get(row.user)
 
+    async def rights_of(self, user: str) -> None:
+        return None
+
     def add(self, role: TokenRole = TokenRole.WRITER, *scopes: str, user: str = "ann", **changes: Any) -> str:
         """A scope is "bucket/prefix", and ":read" or ":write" where it allows only that."""
         if role not in {TokenRole.WRITER, TokenRole.READER}:

@@ -47,6 +47,18 @@ _EVENTS = {
     "Events": ["s3:ObjectCreated:*"],
     "Filter": {"Key": {"FilterRules": [{"Name": "suffix", "Value": "s"}]}},
 }
+_ELSEWHERE = {"HostName": "a.example", "Protocol": "https"}
+_ROUTES = [
+    {"Condition": {"KeyPrefixEquals": "p"}, "Redirect": {**_ELSEWHERE, "ReplaceKeyPrefixWith": "q"}},
+    {
+        "Condition": {"HttpErrorCodeReturnedEquals": "404"},
+        "Redirect": {"HttpRedirectCode": "302", "ReplaceKeyWith": "k"},
+    },
+]
+_WEBSITES = [
+    {"IndexDocument": {"Suffix": "i"}, "ErrorDocument": {"Key": "e"}, "RoutingRules": _ROUTES},
+    {"RedirectAllRequestsTo": _ELSEWHERE},
+]
 _DENIAL = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::putbucketpolicy/*"}
 _BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 
@@ -61,6 +73,7 @@ EXAMPLES: dict[str, list[dict[str, Any]]] = {
     "GetObjectAttributes": [{"ObjectAttributes": ["ObjectParts"]}],
     "PutBucketAcl": _ACLS,
     "PutBucketCors": [{"CORSConfiguration": {"CORSRules": [_CORS]}}],
+    "PutBucketWebsite": [{"WebsiteConfiguration": one} for one in _WEBSITES],
     "PutBucketEncryption": [{"ServerSideEncryptionConfiguration": {"Rules": [_ENCRYPTION]}}],
     "PutBucketLifecycleConfiguration": [
         {

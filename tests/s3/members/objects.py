@@ -22,6 +22,7 @@ _TEXTS = {
     "ContentLanguage": "de",
     "ContentType": "a/b",
     "Expires": FUTURE,
+    "WebsiteRedirectLocation": "/there",
 }
 _LOCK = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": FUTURE}
 _KEPT = {
@@ -41,7 +42,8 @@ _FAILED = {"PreconditionFailed", "412", "304"}
 def kept(t: Trial) -> None:
     name = t.member.removesuffix("Directive")
     needs_directive = t.operation == "CopyObject" and name in {*_TEXTS, "Metadata"}
-    t.write(**_KEPT, MetadataDirective="REPLACE" if needs_directive else None)
+    left_out = {} if needs_directive or t.operation != "CopyObject" else {"WebsiteRedirectLocation": None}
+    t.write(**_KEPT | left_out, MetadataDirective="REPLACE" if needs_directive else None)
     assert t.head()[name] == _KEPT[name]
 
 

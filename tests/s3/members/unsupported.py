@@ -25,7 +25,7 @@ REASONS = {
     "SkipDestinationValidation": "No test event is sent that could be skipped.",
     r"AccessControlPolicy\.(Owner|Grants\.Grantee)\.DisplayName": "The ID names the user, as at AWS.",
     r"RestoreRequest\.(Tier|GlacierJobParameters\.Tier|Description)": "Archives are readable at once, without a job.",
-    r"ReplicationConfiguration\.Role": "Clients must send it, but there are no roles.",
+    r"ReplicationConfiguration\.Role": "Clients must send it, but replication needs no role.",
 }
 
 
@@ -42,7 +42,7 @@ def ignored(t: Trial) -> str:
     return IGNORED
 
 
-@PROBES.of(WRITES, "WebsiteRedirectLocation|WriteOffsetBytes|ObjectLockEventHold.*")
+@PROBES.of(WRITES, "WriteOffsetBytes|ObjectLockEventHold.*")
 @PROBES.of("AbortMultipartUpload", "IfMatchInitiatedTime")
 @PROBES.of("CreateBucket", "BucketNamespace")
 @PROBES.of("PutBucketLogging", ".*TargetGrants.*")

@@ -17,7 +17,7 @@ from dwd.base.validation.rates import CALLERS_MAX, Rate, Rates
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.rows import Standing, TokenRole, UserRow
 from dwd.meta.freshness import Freshness
-from dwd.net.http.http import Sender
+from dwd.net.http.proxies import Sender
 from dwd.raft.status import GroupStatus
 from tests.fakes.meta_nodes import soon
 from tests.fakes.object_node import object_node

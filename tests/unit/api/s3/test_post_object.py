@@ -137,7 +137,7 @@ async def test_policy_of_the_bucket_judges_the_fields_of_the_form_and_not_its_he
 
 
 async def test_field_that_asks_for_what_is_not_offered_is_refused(s3: Gateway) -> None:
-    assert (await post(s3, signed({"key": "k", "x-amz-website-redirect-location": "/there"}))).status == 501
+    assert (await post(s3, signed({"key": "k", "x-amz-write-offset-bytes": "7"}))).status == 501
 
 
 async def test_form_whose_fields_do_not_come_is_given_up() -> None:

@@ -288,7 +288,7 @@ def test_object_headers_are_kept_when_the_client_sends_them() -> None:
     ("name", "value", "code"),
     [
         ("x-amz-object-lock-event-hold", "ON", "s3.not_implemented"),
-        ("x-amz-website-redirect-location", "/elsewhere", "s3.not_implemented"),
+        ("x-amz-write-offset-bytes", "7", "s3.not_implemented"),
     ],
 )
 def test_header_is_refused_when_ignoring_it_would_be_a_lie(name: str, value: str, code: str) -> None:

@@ -16,7 +16,8 @@ from dwd.api.s3.reply_writer import IdleTimeout
 from dwd.base.errors import Busy, Corrupt, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.validation.rates import Rate
-from dwd.net.http.http import DRAIN_BYTES_MAX, Sender, sender_of
+from dwd.net.http.http import DRAIN_BYTES_MAX, sender_of
+from dwd.net.http.proxies import Sender
 from dwd.objects.access.actions import Action
 from dwd.objects.values import BucketInfo, Caller, ObjectInfo
 from dwd.runtime.clock import SystemClock

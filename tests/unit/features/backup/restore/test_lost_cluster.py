@@ -49,12 +49,14 @@ from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Pu
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.sql.files.views import Views, new_view
 from dwd.meta.core.control.commands import (
+    ChangeIam,
     CreateAccessKey,
     CreateNamedKey,
     CreateUser,
     SetBucketDocument,
     SetNamedKeyState,
 )
+from dwd.meta.core.control.iam.entities import Entity, Verb, edit_of
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Standing
@@ -357,3 +359,28 @@ async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Sit
     await fresh.proof(job)
 
     assert (progress.why_not_ready(parts), list(progress.status_lines(parts))) == ("", [])
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+async def test_keys_come_back_only_with_the_rights_that_they_had(site: Site, new: Site, *, is_taken: bool) -> None:
+    guard = edit_of(Entity.POLICY, "guard", {"created": "1", "document": "{}"}, Verb.CREATE)
+    key = new_access_key()
+    edits = (
+        guard,
+        edit_of(Entity.GROUP, "staff", {"created": "1", "policy:guard": "yes"}, Verb.CREATE),
+        edit_of(Entity.USER, "ann", {"group:staff": "yes"}),
+        edit_of(Entity.KEY, key.id, {"expires": "7"}),
+    )
+    create = CreateAccessKey(access_key=key.id, user="ann", sealed_secret=encrypt_secret(site.parts.ring, key))
+    await site.meta.control(CreateUser(name="ann"), deadline=soon())
+    await site.meta.control(ChangeIam(edits=edits, key=create), deadline=soon())
+    await site.back_up()
+    if is_taken:
+        other = edit_of(Entity.POLICY, "guard", {"created": "2", "document": "[]"}, Verb.CREATE)
+        await new.meta.control(ChangeIam(edits=(other,)), deadline=soon())
+
+    await restored(new)
+
+    assert (new.meta.view.access_key(key.id).key is None) == is_taken
+    wanted = [{} if is_taken else site.meta.view.iam(one.kind, one.name) for one in edits[1:]]
+    assert [new.meta.view.iam(one.kind, one.name) for one in edits[1:]] == wanted

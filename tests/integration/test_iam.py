@@ -1,0 +1,90 @@
+"""Policies and roles on a real node with a gateway worker, through dwctl, boto3, the AWS CLI and the REST API."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+import pytest
+
+from tests.fakes.iam import Provider, policy
+from tests.integration.clients import client_at
+from tests.integration.harness import until
+from tests.integration.install import Node
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+ROLE = "arn:aws:iam::000000000000:role/etl"
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory):
+    """The policy inbox allows all on the keys below in/ of the bucket bkt."""
+    made = Node(tmp_path_factory.mktemp("iam"), extra="[gateway]\nworkers = 1\n[s3]\nany_region = true\n")
+    made.init()
+    with made.daemon() as daemon:
+        made.wait_ready(daemon)
+        client_at(made.s3_settings(), f"http://{made.s3}").create_bucket(Bucket="bkt")
+        (made.root / "inbox.json").write_text(policy(("Allow", "*", "bkt/in/*")), encoding="utf-16")
+        made.dwctl("policy", "set", "inbox", str(made.root / "inbox.json")).good()
+        made.dwctl("user", "create", "ann").good()
+        yield made
+
+
+def aws(node: Node, environment: dict[str, str], *arguments: str) -> subprocess.CompletedProcess[str]:
+    if (program := shutil.which("aws")) is None:
+        pytest.skip("the AWS CLI is not installed")
+    own = {"PATH": os.environ["PATH"], "HOME": str(node.root), "AWS_EC2_METADATA_DISABLED": "true"}
+    own |= {"AWS_ENDPOINT_URL": f"http://{node.s3}", "AWS_DEFAULT_REGION": "auto", **environment}
+    return subprocess.run([program, *arguments], env=own, capture_output=True, text=True, timeout=120, check=False)
+
+
+def test_aws_cli_assumes_a_role_by_its_settings_alone(node: Node, tmp_path: Path) -> None:
+    provider, key = Provider(), node.dwctl("key", "create", "ann").good().json
+    provider.issuer = "https://kubernetes.default.svc"
+    (tmp_path / "jwks").write_text(json.dumps({"keys": [provider.public]}))
+    (tmp_path / "token").write_text(provider.token())
+    (tmp_path / "config").write_text(
+        f"[profile ann]\naws_access_key_id = {key['id']}\naws_secret_access_key = {key['secret']}\n"
+        f"[default]\nrole_arn = {ROLE}\nsource_profile = ann\n"
+    )
+    node.dwctl(
+        "oidc", "set", "k8s", f"--issuer={provider.issuer}", "--audience=dwd", f"--jwks-file={tmp_path}/jwks"
+    ).good()
+    node.dwctl("role", "create", "etl", "--policy=inbox", "--user=ann", "--provider=k8s", "--claim=sub=app:*").good()
+    node.dwctl("settings", "set", "audit.objects", "writes", "--yes").good()
+    by_token = {"AWS_ROLE_ARN": ROLE, "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token")}
+    for environment in ({"AWS_CONFIG_FILE": str(tmp_path / "config")}, by_token):
+        allowed, refused = (
+            aws(node, environment, "s3", "cp", str(tmp_path / "jwks"), f"s3://bkt/{one}/k") for one in ("in", "out")
+        )
+        assert (allowed.returncode, "AccessDenied" in refused.stderr) == (0, True), allowed.stderr
+
+    def is_audited() -> bool:
+        events = map(json.dumps, node.dwctl("audit", "query", "--action", "s3:PutObject").good().json["events"])
+        return any("oidc/k8s/app:etl" in one and "role=etl" in one and "in/k" in one for one in events)
+
+    until("the audit log names the subject", is_audited)
+
+
+def test_policies_of_a_user_hold_for_its_rest_token(node: Node) -> None:
+    secret = node.dwctl("token", "create", "app", "--role=writer", "--user=ann").good().json["secret"]
+
+    def status(key: str) -> int:
+        request = Request(
+            f"http://{node.admin}/api/v1/blobs/bkt/{key}", b"x", {"Authorization": f"Bearer {secret}"}, method="PUT"
+        )
+        try:
+            with urlopen(request, timeout=60) as answer:
+                return answer.status // 100
+        except HTTPError as error:
+            with error:
+                return error.code
+
+    assert status("in/k") == 403
+    node.dwctl("group", "create", "writers", "--policy=inbox", "--user=ann").good()
+    assert (status("in/k"), status("out/k")) == (2, 403)

@@ -1,0 +1,128 @@
+"""Whom policies see behind proxies. The tests of real HAProxy and nginx are skipped where these are not installed."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from ipaddress import ip_network
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from dwctl.dev.layout import free_ports
+from dwd.api.admin.context import OPERATOR
+from dwd.net.http.proxies import Sender, TrustedProxies
+from dwd.runtime.processes import listening_ports
+from tests.fakes.iam import World, iam_world, policy
+from tests.fakes.meta_nodes import soon
+from tests.fakes.waiting import until
+from tests.s3.certificate import self_signed
+
+PROXY, CLIENT, STRANGER = "127.0.0.1", "127.0.0.7", "127.0.0.8"
+HAPROXY = (
+    "defaults\n timeout connect 9s\n timeout client 9s\n timeout server 9s\nlisten s3\n bind {front} ssl crt {pem}\n"
+)
+NGINX = "daemon off; master_process off; pid {root}/pid; error_log stderr; events {{}}\n"
+PROXIES = {
+    "haproxy headers": HAPROXY
+    + " mode http\n option forwardfor\n http-request set-header X-Forwarded-Proto https\n server n {back}\n",
+    "haproxy protocol": HAPROXY + " mode tcp\n server n {back} send-proxy-v2-ssl\n",
+    "nginx headers": NGINX
+    + """http {{ access_log off; client_body_temp_path {root}; proxy_temp_path {root}; fastcgi_temp_path {root};
+    uwsgi_temp_path {root}; scgi_temp_path {root};
+    server {{ listen {front} ssl; ssl_certificate {pem}; ssl_certificate_key {pem};
+    location / {{ proxy_pass http://{back}; proxy_set_header Host $http_host;
+    proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+    proxy_set_header X-Forwarded-Proto $scheme; }} }} }}""",
+}
+
+
+@pytest.mark.parametrize(
+    ("peer", "forwarded", "client"),
+    [
+        ("192.0.2.1", "10.0.0.9", "192.0.2.1"),
+        ("10.0.0.1", "10.0.0.9, 192.0.2.1, 10.0.0.2", "192.0.2.1"),
+        ("::ffff:10.0.0.1", "[2001:DB8::1]:443", "2001:db8::1"),
+        ("10.0.0.1", "192.0.2.1:5000", "192.0.2.1"),
+        ("10.0.0.1", "192.0.2.1, unknown", ""),
+        ("10.0.0.1", "", "10.0.0.1"),
+    ],
+)
+def test_client_is_the_last_address_that_is_not_trusted(peer: str, forwarded: str, client: str) -> None:
+    proxies = TrustedProxies([ip_network("10.0.0.0/24")])
+    assert proxies.client_of(Sender(address=peer), {"x-forwarded-for": forwarded}).address == client
+
+
+@pytest.mark.parametrize("scheme", ["http", "https,http"])
+def test_tls_from_the_proxy_does_not_cover_a_client_without_it(scheme: str) -> None:
+    peer = Sender(address="10.0.0.1", tls_version="1.3")
+    assert TrustedProxies([ip_network(peer.address)]).client_of(peer, {"x-forwarded-proto": scheme}) == Sender(
+        address=peer.address
+    )
+
+
+@asynccontextmanager
+async def guarded(root: Path, *, proxy_protocol: bool, secure: str = "true") -> AsyncIterator[World]:
+    """Only CLIENT may read the bucket one."""
+    async with iam_world(root, proxies=TrustedProxies([ip_network(PROXY)], proxy_protocol=proxy_protocol)) as world:
+        reach = {"IpAddress": {"aws:SourceIp": CLIENT}, "Bool": {"aws:SecureTransport": secure}}
+        document = policy(("Allow", "GetObject", "one/*"), Principal="*", Condition=reach)
+        await world.context.objects.access.set_policy(OPERATOR, "one", document.encode(), deadline=soon())
+        yield world
+
+
+async def status(url: str, source: str) -> int:
+    """Asks from that address, and claims to be CLIENT with TLS."""
+    forged = {"X-Forwarded-For": CLIENT, "X-Forwarded-Proto": "https"}
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False, local_addr=(source, 0))) as http:
+        return (await http.get(f"{url}/one/a/k", headers=forged)).status
+
+
+@pytest.mark.parametrize("name", PROXIES)
+async def test_policy_sees_the_client_behind_a_real_proxy(tmp_path: Path, name: str) -> None:
+    kind, way = name.split()
+    if (program := shutil.which(kind) or shutil.which(kind, path="/usr/sbin")) is None:
+        pytest.skip(f"{kind} is not installed")
+    pem, config, front = tmp_path / "both.pem", tmp_path / "proxy.conf", f"{PROXY}:{free_ports(1)[0]}"
+    pem.write_text("".join(one.read_text() for one in self_signed(tmp_path)))
+    async with guarded(tmp_path, proxy_protocol=way == "protocol") as world:
+        config.write_text(
+            PROXIES[name].format(front=front, back=world.url.removeprefix("http://"), pem=pem, root=tmp_path)
+        )
+        arguments = ["-db", "-n", "99", "-f"] if kind == "haproxy" else ["-e", "stderr", "-c"]
+        process = await asyncio.create_subprocess_exec(program, *arguments, config, stdout=subprocess.DEVNULL)
+        try:
+            await until(
+                lambda: int(front.partition(":")[2]) in (listening_ports(process.pid) or ()), "the proxy listens"
+            )
+            assert [await status(f"https://{front}", one) for one in (CLIENT, STRANGER)] == [200, 403]
+            assert [await status(world.url, one) for one in (CLIENT, STRANGER)] == [403, 403]
+        finally:
+            process.terminate()
+            await process.wait()
+
+
+@pytest.mark.parametrize(
+    ("source", "header", "answer"),
+    [
+        (PROXY, f"PROXY TCP4 {CLIENT} {PROXY} 1 2\r\n", b"200"),
+        (PROXY, f"PROXY TCP4 {STRANGER} {PROXY} 1 2\r\n", b"403"),
+        (PROXY, "PROXY UNKNOWN\r\n", b"403"),
+        (PROXY, "", b""),
+        (PROXY, "PROXY " + "x" * 200, b""),
+        (STRANGER, f"PROXY TCP4 {CLIENT} {PROXY} 1 2\r\n", b"400"),
+    ],
+)
+async def test_proxy_header_counts_only_from_a_trusted_address(tmp_path: Path, source, header, answer) -> None:
+    async with guarded(tmp_path, proxy_protocol=True, secure="false") as world:
+        reader, writer = await asyncio.open_connection(PROXY, int(world.url.rpartition(":")[2]), local_addr=(source, 0))
+        writer.write(f"{header}GET /one/a/k HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: {CLIENT}\r\n\r\n".encode())
+        line = b""
+        with suppress(ConnectionResetError):
+            line = await reader.readline()
+        writer.close()
+    assert line[9:12] == answer

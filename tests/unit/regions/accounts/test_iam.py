@@ -1,0 +1,76 @@
+"""Policies, limited keys and sessions between regions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.iam.regions import LIMITED
+from dwd.meta.core.control.replication.commands import ListAccounts
+from dwd.regions.accounts import sender
+from tests.fakes.iam import DENIED, OK, Client, policy, serving
+from tests.fakes.meta_nodes import soon
+from tests.fakes.regions import BUCKET, federation, later
+
+USER = "u"
+
+
+@pytest.fixture
+async def regions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(sender, "RETRY_SECONDS", 0.05)
+    monkeypatch.setattr(sender.AccountSender, "idle_seconds", 0.05)
+    async with (
+        federation(tmp_path, "eu", "us") as both,
+        serving(both.sites[0].node) as eu,
+        serving(both.sites[1].node) as us,
+    ):
+        yield both, eu, us
+
+
+async def test_session_and_limited_key_hold_in_the_other_region(regions) -> None:
+    both, eu, us = regions
+    await eu.admin("CreateIamRole", name="etl", policies=["writeonly"], users=[USER])
+    key = await eu.key(USER, id="limited", secret="long enough", policy=policy(("Allow", "*", f"{BUCKET}/in/*")))
+    found = (await key.call("assume_role", RoleArn="arn:aws:iam:::role/etl", RoleSessionName="s1"))["Credentials"]
+    await both.converge()
+    session = Client(us, found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"])
+    for one in (session, Client(us, "limited", "long enough")):
+        assert [await one.put(f"{BUCKET}/{key}") for key in ("in/k", "out/k")] == [OK, DENIED]
+    await eu.admin("SetIamRole", name="etl", revoke_sessions=True)
+    await both.converge()
+    assert await session.put(f"{BUCKET}/in/k") == "InvalidToken"
+    accounts = (await us.context.meta.read(ListAccounts(after=0, revoked=True), deadline=soon())).accounts
+    assert [one.notes.values("disabled") for one in accounts if one.name == "limited"] == [(LIMITED,)]
+
+
+async def test_policy_that_was_deleted_while_it_was_attached_elsewhere_denies_all(regions) -> None:
+    both, eu, us = regions
+    key = await eu.key(USER)
+    await eu.admin("PutIamPolicy", name="guard", document=policy(("Deny", "DeleteObject", "*")))
+    await both.converge()
+    both.wires.cut("eu", "us")
+    await eu.admin("AttachIamPolicy", name="guard", users=[USER])
+    await us.admin("DeleteIamPolicy", name="guard")
+    await us.admin("AttachIamPolicy", name="readonly", users=[USER])
+    both.wires.heal()
+    await both.converge()
+    assert Entity.POLICY.among(us.context.meta.view.iam(Entity.USER, USER)) == ["guard", "readonly"]
+    assert await key.put(f"{BUCKET}/k") == DENIED
+    await eu.admin("DetachIamPolicy", name="guard", users=[USER])
+    assert await key.put(f"{BUCKET}/k") == OK
+
+
+async def test_key_that_is_given_again_replaces_its_secret_everywhere(regions) -> None:
+    both, eu, us = regions
+    await eu.key(USER, id="app", secret="the leaked secret")
+    await both.converge()
+    both.wires.cut("eu", "us")
+    await eu.admin("DeleteAccessKey", id="app")
+    await later()
+    await eu.key(USER, id="app", secret="the new secret")
+    both.wires.heal()
+    await both.converge()
+    found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the leaked secret", "the new secret")]
+    assert found == ["SignatureDoesNotMatch", OK]
