@@ -284,13 +284,10 @@ class ControlView:
 
     def key_with_limits(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
         """Returns a key with its own attributes and those of its user, all of one moment and without caching."""
+        return self._read(partial(read.key_with_limits, name=access_key))
 
-        def look(reader: Reader) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
-            found = read.access_key(reader, access_key)
-            of_user = iam.attributes(reader, Entity.USER, found.key.user) if found.key else {}
-            return found, iam.attributes(reader, Entity.KEY, access_key), of_user
-
-        return self._read(look)
+    def regions_knew_key(self, access_key: str) -> bool:
+        return self._read(partial(iam_regions.knew_key, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the entities of a kind that have the attribute, without caching."""

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.document import names_sessions, read_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, malformed
@@ -48,7 +48,7 @@ async def set_policy(context: Context, caller: Caller, bucket: str, document: by
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     read = await in_turns(read_policy(document, bucket))
     await _require_users(context, read, deadline=deadline)
-    if b"jwt:" in document.lower():  # an earlier release could not read the policy
+    if names_sessions(document):
         require_known(context, VERSION)
     block = stored_block(context.rules.documents(bucket))
     if block is not None and block.block_public_policy and is_public_policy(read):

@@ -44,6 +44,12 @@ async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple
     return tuple(found)
 
 
+async def own_buckets(context: Context, caller: Caller, *, deadline: float) -> list[BucketInfo]:
+    """Leaves out those that others have shared with the caller."""
+    found = await buckets(context, caller, deadline=deadline)
+    return [one for one in found if caller.admin or one.owner == caller.user]
+
+
 async def _rows(context: Context, owner: str, deadline: float) -> AsyncIterator[BucketRow]:
     after, more = "", True
     while more:

@@ -16,6 +16,7 @@ from dwd.base.strong_buckets import not_offered
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket
+from dwd.meta.core.control.iam.entities import STS_USER
 from dwd.meta.core.control.rows import AtRest, BucketRow
 from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
@@ -26,14 +27,13 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.at_rest import at_rest_of, encryption_of
-from dwd.objects.authorisation import bucket_for, request_of, require_allowed, require_expected_owner
+from dwd.objects.authorisation import bucket_for, request_of, require_allowed, require_expected_owner, visit
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import list_wanted
-from dwd.objects.iam.sessions import STS_USER
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
@@ -174,6 +174,11 @@ async def bucket(
         require_expected_owner(caller, row)
         return bucket_info(row)
     return bucket_info(await bucket_for(context, caller, action, name, key, deadline=deadline))
+
+
+async def require_writable(context: Context, caller: Caller, name: str, prefix: str, *, deadline: float) -> None:
+    if not (await visit(context, caller, name, deadline=deadline)).allows_all(Action.PUT_OBJECT, prefix, exact=False):
+        raise PermissionDenied("objects.access_denied", f"s3:PutObject is not allowed on all of {name}/{prefix}*")
 
 
 async def access_documents(

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, STS_USER, Attributes, Entity
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.freshness import Freshness
@@ -17,7 +17,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
 from dwd.objects.iam.policies import PolicyReader
-from dwd.objects.iam.sessions import STS_USER, Session, invalid_token
+from dwd.objects.iam.sessions import Session, invalid_token
 from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
 from dwd.runtime.clock import SystemClock
@@ -84,7 +84,9 @@ class ControlCredentials:
             return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:
-            caller = await self._in_role(access_key, session, session.role in Entity.ROLE.among(own), document)
+            if session.role not in Entity.ROLE.among(own):
+                raise _revoked()
+            caller = await self._in_role(access_key, session, own, document)
         else:
             rights = await self._policies.of_user(own, key=document, session=session.policy if session else "")
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
@@ -100,23 +102,27 @@ class ControlCredentials:
         if sealing is None or sealing.user != STS_USER:
             raise invalid_token()
         session = sessions.unseal(token, access_key, self._secret_of(sealing))
+        if sealing.standing is Standing.DISABLED:
+            raise _revoked()
         if session.key:
             origin = await self._of_key(session.key, session)
-            if origin is None or sessions.digest_of(origin.secret) != session.key_digest:
+            limits = self._view.iam(Entity.KEY, session.key)
+            if origin is None or sessions.digest_of(origin.secret, limits) != session.key_digest:
                 raise _revoked()
             caller, who = origin.caller, origin.who
         else:
-            is_trusted = session.provider in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role))
-            caller, who = await self._in_role(access_key, session, is_trusted), session.web_identity
+            if session.provider not in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role)):
+                raise _revoked()
+            caller, who = await self._in_role(access_key, session, {}), session.web_identity
         return Credential(
             caller=caller, secret=session.secret, expires_unix_ms=session.expires_unix_ms, session=session, who=who
         )
 
-    async def _in_role(self, access_key: str, session: Session, is_trusted: bool, key_policy: str = "") -> Caller:
-        """Raises PermissionDenied unless whoever has assumed the role may still do so."""
-        if not is_trusted or self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
+    async def _in_role(self, access_key: str, session: Session, user: Attributes, key_policy: str = "") -> Caller:
+        """Raises PermissionDenied if the sessions of the role were revoked."""
+        if self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
             raise _revoked()
-        rights = await self._policies.of_role(session.role, key=key_policy, session=session.policy)
+        rights = await self._policies.of_role(session.role, user=user, key=key_policy, session=session.policy)
         rights = replace(rights, claims={f"jwt:{name}": values for name, values in session.claims})
         return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
 

@@ -173,6 +173,10 @@ class Objects(Uploads, Protocol):
         """`action`: what the caller must be allowed, at `key` if one is given; None: nothing."""
         ...
 
+    async def require_writable(self, caller: Caller, bucket: str, prefix: str, *, deadline: float) -> None:
+        """Raises PermissionDenied unless the caller may write every key with the prefix."""
+        ...
+
     async def buckets(self, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]: ...
 
     async def put(

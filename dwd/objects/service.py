@@ -94,7 +94,7 @@ class ObjectService:
         self.create_bucket = bound(buckets.create_bucket)
         self.set_bucket_at_rest = bound(buckets.set_bucket_at_rest)
         self.delete_bucket = bound(buckets.delete_bucket)
-        self.bucket = bound(buckets.bucket)
+        self.bucket, self.require_writable = bound(buckets.bucket), bound(buckets.require_writable)
         self.buckets = bound(bucket_listing.buckets)
         self.set_versioning = bound(documents.set_versioning)
         self.document = bound(documents.document)

@@ -167,6 +167,7 @@ INSTEAD = (
     Line("upgrade status", UPGRADE),
     Line("validate explain"),
     Line("validate explain bucket"),
+    Line("policy set reports file"),
     Line("wait node/n2=up job/j142=done"),
 )
 """These take the place of the examples of their verbs."""

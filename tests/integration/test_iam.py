@@ -65,7 +65,7 @@ def test_aws_cli_assumes_a_role_by_its_settings_alone(node: Node, tmp_path: Path
         assert (allowed.returncode, "AccessDenied" in refused.stderr) == (0, True), allowed.stderr
 
     def is_audited() -> bool:
-        events = map(json.dumps, node.dwctl("audit", "query", "--action", "s3:PutObject").good().json["events"])
+        events = map(json.dumps, node.dwctl("audit", "query", "--action", "s3:PutObject").good().json["records"])
         return any("oidc/k8s/app:etl" in one and "role=etl" in one and "in/k" in one for one in events)
 
     until("the audit log names the subject", is_audited)

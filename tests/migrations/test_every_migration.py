@@ -32,6 +32,7 @@ from tests.migrations.subject import BATCH_ROWS, Subject
 RELEASED = {
     1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4",
     2: "e0f71747101cd5816c679fb2f14f39041c7e6fced5c09916458076fe327ca8a0",
+    3: "a9e9117d31a2f2544c80ee8490f1a8d2f89f523b7d127cfd952dd218fefe8b02",
 }
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40

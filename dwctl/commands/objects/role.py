@@ -91,14 +91,14 @@ def enable(client: Client, sink: Output, name: NameArgument) -> None:
 @app.command(epilog="Example: dwctl role disable etl --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Disable a role, and revoke its sessions."""
-    confirm(f"Disable role {name}?", yes=yes, scripts_pass=True)
+    confirm(f"Disable role {name}?", yes=yes)
     _tell(sink, client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, enabled=False)))
 
 
 @app.command("revoke-sessions", epilog="Example: dwctl role revoke-sessions etl --yes")
 def revoke_sessions(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Revoke all sessions of a role. Whoever may assume it can get a new one."""
-    confirm(f"Revoke all sessions of role {name}?", yes=yes, scripts_pass=True)
+    confirm(f"Revoke all sessions of role {name}?", yes=yes)
     made = client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, revoke_sessions=True))
     sink.value(as_document(made), f"revoked all sessions of role {name}")
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import secrets
 from dataclasses import field
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, declare
@@ -20,12 +21,21 @@ from dwd.meta.core.control.commands import (
     SetAccessKeyState,
     SetUserState,
 )
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, NO_NEW_BUCKETS, YES, Entity, edit_of
+from dwd.meta.core.control.iam.entities import (
+    DOCUMENT,
+    EXPIRES,
+    GENERATION,
+    NO_NEW_BUCKETS,
+    STS_USER,
+    YES,
+    Entity,
+    edit_of,
+)
 from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
-from dwd.objects.iam.sessions import SESSION_PREFIX, STS_USER
+from dwd.objects.iam.sessions import SESSION_PREFIX
 
 PAGE = 1_000
 _USER_NAME = declare(
@@ -128,13 +138,15 @@ async def create_access_key(
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if given is not None:
         _check_given(given)
+        await _require_new_to_regions(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
     limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy)}
     made = given or new_access_key()
+    limits[GENERATION] = secrets.token_hex(8) if given else ""
     command = CreateAccessKey(access_key=made.id, user=user, sealed_secret=encrypt_secret(context.keyring(), made))
-    if given or any(limits.values()):
+    if any(limits.values()):
         await iam.change(context, edit_of(Entity.KEY, made.id, limits), key=command)
     else:
         await context.meta.control(command, deadline=context.deadline())
@@ -146,6 +158,14 @@ def _check_given(key: AccessKey) -> None:
     if not (SECRET_CHARACTERS_MIN <= len(key.secret) <= SECRET_CHARACTERS_MAX and key.secret.isprintable()):
         message = f"a secret must have {SECRET_CHARACTERS_MIN} to {SECRET_CHARACTERS_MAX} printable characters"
         raise InvalidArgument("key.bad_secret", message, hint="pass both an id and a secret, or neither")
+
+
+async def _require_new_to_regions(context: AdminContext, access_key: str) -> None:
+    """A region on an earlier release that has missed the deletion would keep the old secret, and pass it on."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    if context.meta.view.regions_knew_key(access_key):
+        message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
+        raise AlreadyExists("key.id_used", message, hint="choose another id")
 
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:

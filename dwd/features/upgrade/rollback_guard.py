@@ -18,6 +18,8 @@ from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.access.document import names_sessions
+from dwd.objects.access.stored_format import POLICY
 from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 from dwd.objects.revoked_links import REVOKED_LINKS
 
@@ -31,9 +33,9 @@ class RollbackGuard:
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         lines = await self.migrations.way_back(version)
-        if version < IAM_VERSION and (entities := self.dr.meta.view.iam_entities()):
+        if version < IAM_VERSION and (entities := self._of_iam()):
             message = f"earlier releases would ignore the access settings of {first_few(entities)}"
-            hint = "delete the policies, groups, roles, providers and limited keys, and reset the users' settings"
+            hint = "delete the policies, groups, roles, providers and limited or imported keys, and reset the users"
             raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
         if version >= RENEWAL_VERSION:
             return lines
@@ -51,6 +53,11 @@ class RollbackGuard:
         await self.migrations.go_back(job, version)
         if version < deleted_buckets.VERSION and self.dr.meta.view.has_records(DELETED_KEYS):
             await deleted_buckets.deleted_keys(self.dr).records.trim(0)
+
+    def _of_iam(self) -> list[str]:
+        view = self.dr.meta.view
+        policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with(POLICY)}
+        return view.iam_entities() + [f"bucket {name}" for name, one in policies.items() if one and names_sessions(one)]
 
     async def _unreadable(self) -> AsyncIterator[str]:
         async for key in self.dr.records(KEY_KIND, BootstrapState).each():

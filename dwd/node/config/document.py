@@ -75,7 +75,7 @@ def _shown(key: str, field: FieldInfo) -> str:
         return json.dumps(value.value)
     if isinstance(value, Path | Address | str | bool):
         return json.dumps(value if isinstance(value, bool) else str(value))
-    return str(value)
+    return "[]" if value == () else str(value)
 
 
 def _comment(text: str) -> list[str]:

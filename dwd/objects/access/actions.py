@@ -143,16 +143,18 @@ class Action(Enum):
 _BY_LABEL = {action.label.lower(): action for action in Action}
 
 
-def actions_like(text: str) -> frozenset[Action]:
+def actions_like(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
     """Those that a policy names with `text`: in any case, with wildcards. Raises InvalidArgument
-    access.malformed_policy for none.
+    access.malformed_policy for none. Actions on the cluster count only with `on_cluster`.
     """
     lower = text.lower()
     exact = _BY_LABEL.get(lower)
-    if exact is not None:
+    if exact is not None and (on_cluster or not exact.on_cluster):
         return frozenset({exact})
     pattern = Pattern(parts_of(lower))
-    found = frozenset(action for label, action in _BY_LABEL.items() if pattern.matches(label))
+    found = frozenset(
+        one for label, one in _BY_LABEL.items() if (on_cluster or not one.on_cluster) and pattern.matches(label)
+    )
     if not found:
         raise malformed(PolicyRule.ACTION, "Policy has invalid action", action=text[:128])
     return found

@@ -24,6 +24,7 @@ from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule
 from dwd.objects.access.principals import EVERYONE, read_principals
 from dwd.objects.access.texts import match_of
 
+_OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
 VERSIONS = ("2008-10-17", "2012-10-17")
 
 _ARN = "arn:aws:s3:::"
@@ -122,6 +123,11 @@ def _scans(document: str) -> int:
     return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
 
 
+def names_sessions(data: bytes) -> bool:
+    """Returns whether a valid policy names a role or an OIDC claim, which releases before 1.2 cannot read."""
+    return _OF_SESSIONS.search(json.dumps(_parse(data))) is not None
+
+
 def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
@@ -148,13 +154,11 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
             hint="use Principal with Allow, or NotPrincipal with Deny",
         )
     listed, other_actions = _either(given, "Action")
-    named = [actions_like(text) for text in dict.fromkeys(_texts(listed, "action"))]
+    named = [actions_like(text, on_cluster=bucket is None) for text in dict.fromkeys(_texts(listed, "action"))]
     actions = frozenset[Action]().union(*named)
     wanted, other_resources = _either(given, "Resource")
     resources = tuple(_resource(text, bucket) for text in _texts(wanted, "resource"))
     conditions = tuple(_read_conditions(given.get("Condition"), variables=variables))
-    if bucket is not None:
-        named = [frozenset(one for one in each if not one.on_cluster) for each in named]
     if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an idle permission
         _refuse_idle(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")

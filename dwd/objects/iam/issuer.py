@@ -15,7 +15,16 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetUserState
-from dwd.meta.core.control.iam.entities import CLAIMS, DISABLED, GENERATION, SECONDS_MAX, VERSION, Attributes, Entity
+from dwd.meta.core.control.iam.entities import (
+    CLAIMS,
+    DISABLED,
+    GENERATION,
+    SECONDS_MAX,
+    STS_USER,
+    VERSION,
+    Attributes,
+    Entity,
+)
 from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
@@ -27,7 +36,7 @@ from dwd.objects.access.patterns import Pattern, parts_of
 from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
-from dwd.objects.iam.sessions import SESSION_PREFIX, STS_USER, Issued, Session, SessionRequest, digest_of, seal
+from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
 from dwd.runtime.turns import in_turns
 
 SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
@@ -53,7 +62,8 @@ class SessionIssuer:
             raise _not_trusted(request)
         session = await self._session(request, name, role)
         expires_unix_ms = min(session.expires_unix_ms, origin.expires_unix_ms or session.expires_unix_ms)
-        key, digest = origin.caller.access_key, digest_of(origin.secret)
+        key = origin.caller.access_key
+        digest = digest_of(origin.secret, self._meta.view.iam(Entity.KEY, key))
         return await self._issue(replace(session, key=key, key_digest=digest, expires_unix_ms=expires_unix_ms))
 
     async def for_web_identity(self, token: str, request: SessionRequest) -> Issued:
@@ -109,14 +119,16 @@ class SessionIssuer:
 
     async def _sealing_key(self) -> AccessKey:
         async with self._choosing:
-            if self._sealing is None or self._meta.view.access_key(self._sealing.id).key is None:
+            row = self._meta.view.access_key(self._sealing.id).key if self._sealing else None
+            if self._sealing is None or row is None or row.standing is Standing.DISABLED:
                 self._sealing = await sealing_key(self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS)
             return self._sealing
 
 
 async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
-    """Returns the key that seals session tokens, and creates it if there is none."""
-    if found := (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys:
+    """Returns a key that seals session tokens. Nodes that find none at the same moment create one each."""
+    every = (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys
+    if found := [one for one in every if one.standing is Standing.ENABLED]:
         secret = decrypt_secret(keyring.for_purpose(PURPOSE), found[0].access_key, found[0].sealed_secret)
         key = AccessKey(id=found[0].access_key, secret=secret)
     else:

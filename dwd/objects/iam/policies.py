@@ -50,17 +50,25 @@ class PolicyReader:
 
     async def of_user(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
         """Takes the user's attributes, and the documents that limit its key and session. Returns None without any."""
-        attached, limits = self._attached(own), _limits(key, session)
-        for name in Entity.GROUP.among(own):
-            group = self._view.iam(Entity.GROUP, name)
-            attached += self._attached(group, f" of group {name}") if group else [_missing(f"group {name}")]
+        attached, limits = self._with_groups(own), _limits(key, session)
         if not (attached or limits or NO_NEW_BUCKETS in own):
             return None
         return await self._rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
-    async def of_role(self, role: str, *, key: str = "", session: str = "") -> Rights:
-        attached = self._attached(self._view.iam(Entity.ROLE, role))
-        return await self._rights(attached, _limits(key, session), creates_buckets=False)
+    async def of_role(self, role: str, *, user: Attributes | None = None, key: str = "", session: str = "") -> Rights:
+        """What is denied to the user who has assumed the role stays denied."""
+        attached, own = self._attached(self._view.iam(Entity.ROLE, role)), self._with_groups(user or {})
+        rights = await self._rights(attached, _limits(key, session), creates_buckets=False)
+        denials = [each for one in own for each in await self._statements(one) if not each.allows]
+        documents = (*rights.documents, *(text for one in own for text in one))
+        return replace(rights, attached=Policy((*rights.attached.statements, *denials)), documents=documents)
+
+    def _with_groups(self, user: Attributes) -> list[Labelled]:
+        attached = self._attached(user)
+        for name in Entity.GROUP.among(user):
+            group = self._view.iam(Entity.GROUP, name)
+            attached += self._attached(group, f" of group {name}") if group else [_missing(f"group {name}")]
+        return attached
 
     def _attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
         found = ((f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.among(holder))

@@ -23,10 +23,9 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
+from dwd.meta.core.control.iam.entities import GENERATION, Attributes
 from dwd.net.keys.access_keys import ID_CHARS, AccessKey
 
-STS_USER = "_sts"
-"""It also owns the buckets that sessions of roles create."""
 SESSION_PREFIX = "DWST"
 """Begins the access key id of every session, and of nothing else."""
 TOKEN_CHARACTERS_MAX = 8_000
@@ -48,7 +47,6 @@ class Session:
     policy: str = ""
     key: str = ""
     key_digest: str = ""
-    """A later key with the same id does not bring the session back."""
     role: str = ""
     generation: str = ""
     """That of the role. Revoking its sessions changes it."""
@@ -82,8 +80,9 @@ class Issued:
     session: Session
 
 
-def digest_of(secret: str) -> str:
-    return hashlib.sha256(secret.encode()).hexdigest()[:32]
+def digest_of(secret: str, key: Attributes) -> str:
+    """Tells an access key from an earlier one with the same id, even if the secret is the same."""
+    return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 
 
 def seal(session: Session, access_key: str, sealing: AccessKey) -> str:

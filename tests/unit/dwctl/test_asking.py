@@ -29,7 +29,7 @@ from tests.unit.dwctl.conftest import Node, Ran
 Dwctl = Callable[..., Ran]
 
 READ = """
-    access explain; access show;
+    access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
@@ -67,7 +67,8 @@ READ = """
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
-    access new-buckets;
+    access new-buckets; group add; group create; group remove; oidc set; policy attach; policy detach; policy set;
+    role create; role enable; role set; user set;
     audit anchor add; audit seal;
     backup export; backup import; backup keygen; backup repo add; backup repo schedule; backup verify;
     bucket create; bucket quota; bucket rules set; bucket rules unset; bucket set; cluster verify; context find;

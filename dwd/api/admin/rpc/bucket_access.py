@@ -27,7 +27,7 @@ from dwd.pb.admin.v1 import access_pb2_grpc
 
 class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
     async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
-        actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}")
+        actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}", on_cluster=True)
         if len(actions) != 1:
             raise InvalidArgument(
                 "access.one_action", "exactly one action is required", hint="for example s3:GetObject"

@@ -77,6 +77,9 @@ async def handle_put_logging(exchange: Exchange) -> Reply:
     target = await exchange.document(access_lines.read_target, LOGGING_BYTES_MAX)
     if target is not None:
         await exchange.objects.bucket(exchange.caller, target.bucket, deadline=exchange.deadline())
+        if exchange.caller.rights is not None:  # logs are written as the owner, without this caller's limits
+            deadline = exchange.deadline()
+            await exchange.objects.require_writable(exchange.caller, target.bucket, target.prefix, deadline=deadline)
     await exchange.keep_document(access_lines.KIND, access_lines.encode_target(target))
     return Reply()
 

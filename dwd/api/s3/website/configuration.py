@@ -19,9 +19,9 @@ from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "website"
 RULES_MAX = 50
-_HOST = re.compile(r"([A-Za-z0-9._-]{1,255}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?")
+HOST = re.compile(r"([A-Za-z0-9._-]{1,255}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?")
 _FORMS = {
-    "HostName": _HOST,
+    "HostName": HOST,
     "Protocol": re.compile("https?"),
     "HttpRedirectCode": re.compile("30[12378]"),
     "HttpErrorCodeReturnedEquals": re.compile("[45][0-9][0-9]"),

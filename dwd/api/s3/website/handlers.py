@@ -7,16 +7,18 @@ Source: AWS "Website endpoints", "Configuring an index document".
 
 from __future__ import annotations
 
+import string
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from urllib.parse import quote
 
 from dwd.api.s3.core.locations import object_path
 from dwd.api.s3.core.object_headers import REDIRECT
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.operations import object_get, object_head
-from dwd.api.s3.website.configuration import KIND, Website, decode_website, read_website, website_document
+from dwd.api.s3.website.configuration import HOST, KIND, Website, decode_website, read_website, website_document
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB
@@ -64,7 +66,7 @@ async def handle_page(exchange: Exchange) -> Reply:
     if location := reply.headers.get(REDIRECT):
         if reply.stream is not None:
             await reply.stream.aclose()
-        return Reply(status=301, headers={"Location": location})
+        return Reply(status=301, headers={"Location": quote(location, safe=string.punctuation, errors="replace")})
     return reply
 
 
@@ -90,7 +92,9 @@ def _routed(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
 
 def _redirect(exchange: Exchange, to: Mapping[str, str], key: str, query: str) -> Reply:
     scheme = to.get("Protocol") or ("https" if exchange.has_tls else "http")
-    location = f"{scheme}://{to.get('HostName') or exchange.head.headers['host']}/{encode(key, keep='/')}"
+    if not HOST.fullmatch(host := to.get("HostName") or exchange.head.headers["host"]):
+        raise InvalidArgument("s3.invalid_request", "The Host header is not valid.")
+    location = f"{scheme}://{host}/{encode(key, keep='/')}"
     is_kept = query and query.isascii() and query.isprintable()
     return Reply(
         status=int(to.get("HttpRedirectCode", 301)),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import math
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -26,9 +27,8 @@ from dwd.net.http.reloading_tls import tls_for
 from dwd.net.keys.api_tokens import PREFIX
 from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
-from dwd.objects.authentication import Credentials
+from dwd.objects.authentication import Credential, Credentials
 from dwd.objects.credentials import ControlCredentials
-from dwd.objects.values import Caller
 from dwd.runtime.config.fd_budget import FdBudget
 from dwd.runtime.config.sections import Tls
 
@@ -47,21 +47,22 @@ class KeysAndTokens:
         facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
         if request.credential.startswith(PREFIX):
             return await self._of_token(request, secret, facts)
-        caller = await self._of_key(request.credential, secret)
+        key = await self._of_key(request.credential, secret)
+        caller = key.caller
 
         async def confirm() -> None:
-            if await self._of_key(request.credential, secret) != caller:
+            if (await self._of_key(request.credential, secret)).caller != caller:
                 raise _revoked(request.credential)
 
         request.who, request.role = f"user/{caller.user}", "admin" if caller.admin else "user"
         requester = Requester(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
-        return Identity(requester=requester)
+        return Identity(requester=requester, expires_unix_ms=key.expires_unix_ms or math.inf)
 
-    async def _of_key(self, access_key: str, secret: str) -> Caller:
+    async def _of_key(self, access_key: str, secret: str) -> Credential:
         found = await self._credentials.find(access_key)
         if found is None or not hmac.compare_digest(found.secret.encode(), secret.encode()):
             raise _revoked(access_key)
-        return found.caller
+        return found
 
     async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Identity:
         try:

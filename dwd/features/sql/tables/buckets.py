@@ -12,7 +12,7 @@ from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard
 from dwd.meta.usage import usage
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit
-from dwd.objects.bucket_listing import buckets
+from dwd.objects.bucket_listing import own_buckets
 from dwd.objects.context import Context
 from dwd.objects.values import BucketInfo
 
@@ -27,7 +27,7 @@ _ACTIONS = {
 async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Raises PermissionDenied where a bucket's policy hides a column even from its owner."""
     async with access.passing(Right.LIST_BUCKETS):
-        every = await buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+        every = await own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
     names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
     for start in range(0, len(every), PAGE_BUCKETS):
         deadline = context.clock.monotonic() + CALL_SECONDS

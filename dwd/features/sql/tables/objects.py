@@ -22,7 +22,7 @@ from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess, visit
-from dwd.objects.bucket_listing import buckets
+from dwd.objects.bucket_listing import own_buckets
 from dwd.objects.consistency import begin_listing, require_listable
 from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_under_way
 from dwd.objects.core.headers import decode_headers
@@ -77,7 +77,7 @@ class ObjectScan:
                         yield self._written(bucket, page)
 
     async def _buckets(self) -> list[str]:
-        own = await buckets(self._context, self._access.caller, deadline=self._deadline())
+        own = await own_buckets(self._context, self._access.caller, deadline=self._deadline())
         found = {one.name for one in own if self._access.reaches(one.name)}
         for name in set(self._scan.named) - found:
             with suppress(NotFound):

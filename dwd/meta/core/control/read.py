@@ -11,6 +11,8 @@ from dwd.base.versions import Versioning
 from dwd.meta.core.control import api_tokens, authorities, documents, keys, operators, queries, remotes, reshardings
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
+from dwd.meta.core.control.iam import table as iam
+from dwd.meta.core.control.iam.entities import STS_USER, Attributes, Entity
 from dwd.meta.core.control.job_rows import OVER, JobRow, JobState, decode_arguments, decode_plan
 from dwd.meta.core.control.queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.control.records import table as records
@@ -294,8 +296,14 @@ def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     return queries.AccessKeysAnswer(keys=tuple(_key(row) for row in rows))
 
 
+def key_with_limits(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:
+    found = access_key(reader, name)
+    of_user = iam.attributes(reader, Entity.USER, found.key.user) if found.key else {}
+    return found, iam.attributes(reader, Entity.KEY, name), of_user
+
+
 def oldest_access_key(reader: Reader) -> AccessKeyRow | None:
-    row = reader.row(_KEY + " WHERE standing = ? ORDER BY created LIMIT 1", (Standing.ENABLED,))
+    row = reader.row(_KEY + " WHERE standing = ? AND user != ? ORDER BY created LIMIT 1", (Standing.ENABLED, STS_USER))
     return None if row is None else _key(row)
 
 

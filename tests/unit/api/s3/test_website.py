@@ -98,3 +98,9 @@ async def test_all_requests_can_be_redirected_and_bad_configurations_change_noth
     assert await visit(world, "/a/k") == (301, "https://new.example/a/k")
     await owner.call("delete_bucket_website", Bucket="one")
     assert (await visit(world, "/a/k"))[0] == 404
+
+
+async def test_redirects_are_ascii(world: World) -> None:
+    await (await world.key("owner")).call("put_object", Bucket="one", Key="www/r", WebsiteRedirectLocation="/a b")
+    assert await visit(world, "/www/r") == (301, "/a%20b")
+    assert (await visit(world, "/old/x", Host=f"{HOST}:é"))[0] == 400

@@ -134,5 +134,6 @@ async def test_failed_authentication_is_screened_masked_and_recorded(s3: Gateway
 def test_no_operation_that_changes_something_counts_as_looking() -> None:
     changing = {one for one in Operation if not one.value.startswith(("Get", "Head", "List", "CORS"))}
     assert {one for one in changing if EFFECTS[one] in {Effect.LOOK, Effect.LIST, Effect.READ}} == {
-        Operation.DELETE_OBJECTS
+        Operation.DELETE_OBJECTS,
+        Operation.STS,
     }

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.features.sql.core.ranges import ALL
+from dwd.features.sql.tables.buckets import bucket_rows
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.migrations.commands import LowerVersion
@@ -178,3 +182,33 @@ async def test_version_is_not_lowered_while_a_key_has_limits(world: World) -> No
     with pytest.raises(DwError, match="requires group version 19"):
         await world.admin("AttachIamPolicy", name="readonly", users=["owner"])
     assert await (await world.key("owner")).put("one/a/k") == OK
+
+
+async def test_access_logs_go_only_where_a_limited_key_may_write(world: World) -> None:
+    limits = policy(("Allow", "*", "one"), ("Allow", "ListBucket", "two"), ("Allow", "PutObject", "two/logs/*"))
+    key = await world.key("owner", policy=limits)
+    for prefix, wanted in (("prod/", DENIED), ("logs", DENIED), ("logs/", OK)):
+        status = {"LoggingEnabled": {"TargetBucket": "two", "TargetPrefix": prefix}}
+        assert await key.code("put_bucket_logging", Bucket="one", BucketLoggingStatus=status) == wanted
+
+
+async def test_bucket_policy_that_names_a_claim_bars_a_rollback(world: World) -> None:
+    owner, guard = await world.key("owner"), RollbackGuard(AsyncMock(), world.context)
+    document = policy(("Deny", "GetObject", "one/*"), Principal="*", Condition={"StringEquals": {"jwt:sub": "x"}})
+    await owner.call("put_bucket_policy", Bucket="one", Policy=document.replace("jwt", r"\u006awt"))
+    with pytest.raises(DwError, match="bucket one"):
+        await guard.way_back(18)
+    unknown = policy(("Deny", "CreateBucket", "one/*"), Principal="*").replace("Action", "NotAction")
+    assert await owner.code("put_bucket_policy", Bucket="one", Policy=unknown) == "MalformedPolicy"
+
+
+async def test_sql_tables_leave_out_buckets_that_others_have_shared(world: World) -> None:
+    ann, owner = await world.user("ann"), await world.key("owner")
+    await ann.call("create_bucket", Bucket="anns")
+    shared = policy(("Allow", "GetBucketLocation", "one"), Principal={"AWS": "ann"})
+    await owner.call("put_bucket_policy", Bucket="one", Policy=shared)
+    caller = Caller(user="ann", access_key="", admin=False)
+    access = SimpleNamespace(passing=lambda _: nullcontext(), caller=caller, reaches=lambda _: True)
+    scan = SimpleNamespace(columns=["name", "versioning"], ranges=lambda _: ALL)
+    assert [row["name"] async for page in bucket_rows(world.node.context, access, scan) for row in page] == ["anns"]
+    assert await ann.buckets() == ["anns", "one"]

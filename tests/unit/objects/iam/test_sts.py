@@ -16,6 +16,7 @@ from yarl import URL
 from dwd.base.errors import DwError
 from dwd.objects.iam import oidc
 from tests.fakes.iam import DENIED, OK, Client, Provider, World, iam_world, oidc_provider, policy
+from tests.fakes.meta_nodes import soon
 
 ROLE = {"RoleArn": "arn:aws:iam::123456789012:role/etl", "RoleSessionName": "nightly"}
 WEB = "assume_role_with_web_identity"
@@ -157,3 +158,29 @@ async def test_provider_that_is_slow_or_answers_nonsense(world: World, provider:
     assert await exchange(world, provider.token()) == "IDPCommunicationError"
     with pytest.raises(DwError, match="cannot get the keys"):
         await world.admin("PutOidcProvider", name="other", issuer=provider.issuer, audiences=["dwd"])
+
+
+async def test_key_that_is_imported_again_brings_no_session_back(world: World) -> None:
+    session = await (await world.key("owner", id="app", secret="long enough")).session("get_session_token")
+    await world.admin("DeleteAccessKey", id="app")
+    await world.key("owner", id="app", secret="long enough")
+    assert await session.get("one/a/k") == "InvalidToken"
+
+
+async def test_disabling_the_sealing_key_ends_all_sessions(world: World) -> None:
+    owner = await world.key("owner")
+    session = await owner.session("get_session_token")
+    (sealing,) = next(one for one in (await world.admin("ListUsers")).users if one.name == "_sts").keys
+    await world.admin("SetAccessKey", id=sealing.id, enabled=False)
+    await world.node.meta.refresh_view(deadline=soon())
+    assert await session.get("one/a/k") == "InvalidToken"
+    assert await (await owner.session("get_session_token")).get("one/a/k") == OK
+
+
+async def test_what_is_denied_to_a_user_stays_denied_in_a_role(world: World) -> None:
+    bob = await world.user("bob")
+    await world.admin("CreateIamRole", name="all", policies=["readwrite"], users=["bob"])
+    session = await bob.session("assume_role", RoleArn="arn:aws:iam:::role/all", RoleSessionName="s1")
+    await world.admin("PutIamPolicy", name="guard", document=policy(("Deny", "*", "one/*")))
+    await world.admin("CreateIamGroup", name="guarded", policies=["guard"], users=["bob"])
+    assert [await session.get(f"{one}/a/k") for one in ("one", "two")] == [DENIED, OK]

@@ -6,13 +6,17 @@ from pathlib import Path
 
 import pytest
 
+from dwd.base.errors import AlreadyExists
+from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
-from dwd.meta.core.control.replication.commands import ListAccounts
+from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
 from dwd.regions.accounts import sender
 from tests.fakes.iam import DENIED, OK, Client, policy, serving
 from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import object_node
 from tests.fakes.regions import BUCKET, federation, later
+from tests.fakes.waiting import until
 
 USER = "u"
 
@@ -62,15 +66,39 @@ async def test_policy_that_was_deleted_while_it_was_attached_elsewhere_denies_al
     assert await key.put(f"{BUCKET}/k") == OK
 
 
-async def test_key_that_is_given_again_replaces_its_secret_everywhere(regions) -> None:
+async def test_id_that_two_regions_import_gets_the_later_secret_and_is_never_used_again(regions) -> None:
     both, eu, us = regions
-    await eu.key(USER, id="app", secret="the leaked secret")
     await both.converge()
     both.wires.cut("eu", "us")
-    await eu.admin("DeleteAccessKey", id="app")
+    await us.key(USER, id="app", secret="the old secret")
     await later()
     await eu.key(USER, id="app", secret="the new secret")
     both.wires.heal()
     await both.converge()
-    found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the leaked secret", "the new secret")]
+    found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the old secret", "the new secret")]
     assert found == ["SignatureDoesNotMatch", OK]
+    await eu.admin("DeleteAccessKey", id="app")
+    with pytest.raises(AlreadyExists, match="cannot use an id twice"):
+        await eu.key(USER, id="app", secret="a third secret")
+
+
+async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tmp_path: Path, monkeypatch) -> None:
+    def node(root: Path, **options: object):
+        return object_node(root, version=18 if root.name == "us" else 19, **options)
+
+    monkeypatch.setattr("tests.fakes.regions.object_node", node)
+    async with (
+        federation(tmp_path, "eu", "us") as both,
+        serving(both.sites[0].node) as eu,
+        serving(both.sites[1].node) as us,
+    ):
+        await eu.key(USER, id="limited", secret="long enough", policy=policy(("Allow", "*", f"{BUCKET}/in/*")))
+        key, meta = Client(us, "limited", "long enough"), us.node.meta
+        await until(lambda: meta.view.access_key("limited").key, "the key's arrival")
+        assert await key.put(f"{BUCKET}/in/k") == "InvalidAccessKeyId"
+        await meta.set_version(CONTROL_GROUP, 19, deadline=soon())
+        accounts = (await meta.read(ListAccounts(after=0, revoked=False), deadline=soon())).accounts
+        (user,) = (one for one in accounts if one.name == USER)
+        await meta.control(MergeAccount(account=user), deadline=soon())
+        await meta.refresh_view(deadline=soon())
+        assert [await key.put(f"{BUCKET}/{one}") for one in ("in/k", "out/k")] == [OK, DENIED]

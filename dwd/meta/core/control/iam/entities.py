@@ -7,7 +7,7 @@ An entity is a set of attributes with text values. One named KIND:NAME refers to
     group      created, policy:NAME
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
     user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets
-    key        expires, document
+    key        expires, document, generation (the key was imported)
 """
 
 from __future__ import annotations
@@ -22,6 +22,8 @@ CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "
 ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
 YES = "yes"
+STS_USER = "_sts"
+"""Its keys seal session tokens, and it owns the buckets that sessions of roles create."""
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
 Attributes = Mapping[str, str]
 

@@ -31,6 +31,11 @@ def account_of(reader: Reader, kind: Entity, name: str) -> Account:
     return accounts.find(reader, of_kind, _PREFIXES.get(kind, "") + name)
 
 
+def knew_key(reader: Reader, name: str) -> bool:
+    """Returns whether regions share a key with this id, or have done so."""
+    return accounts.are_shared(reader) and bool(account_of(reader, Entity.KEY, name).notes.seen)
+
+
 def is_disabled(reader: Reader, notes: Notes) -> bool:
     return any(one != LIMITED or not table.is_kept(reader) for one in notes.values(DISABLED))
 

@@ -105,7 +105,7 @@ def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
 
 
 def _secret_of_latest(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
-    """Keys with a given id can be created twice. The latest one replaces the other, with its secret and its user."""
+    """Two regions can import the same id at once. The later key replaces the other, with its secret and its user."""
     if not iam_table.is_kept(control.tx):
         return command.box
     before, after, theirs = (
@@ -127,6 +127,7 @@ def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
         tx.run("DELETE FROM access_keys WHERE access_key = ?", (key.name,))
         iam_table.write(control, Entity.KEY, key.name, {})
         return
+    iam.show(control, key)  # a key that arrived before the table existed must not be enabled without its limits
     standing = Standing.ENABLED if lives and not iam.is_disabled(tx, key.notes) else Standing.DISABLED
     tx.run("UPDATE access_keys SET standing = ? WHERE access_key = ?", (standing, key.name))
     if not tx.changed() and box:
