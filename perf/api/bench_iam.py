@@ -8,7 +8,7 @@ import json
 import sys
 import tempfile
 import time
-from itertools import product
+from itertools import chain, cycle, islice, permutations
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -118,28 +118,28 @@ def measure(cluster: Cluster, rounds: int, seconds: float) -> list[str]:
     lines = []
     for verb in ("put", "get"):
         costs: dict[str, list[float]] = {name: [] for name in callers}
-        for _, name in product(range(rounds), callers):
+        cost_ms(cluster, callers["plain key"], verb, 2 * seconds)  # warms up, and stores what is read
+        for name in chain.from_iterable(islice(cycle(permutations(callers)), rounds)):
             costs[name].append(cost_ms(cluster, callers[name], verb, seconds))
         plain = costs.pop("plain key")
         for name, own in costs.items():
-            ratio = median(one / other for one, other in zip(own, plain, strict=True))
-            lines.append(
-                f"{verb.upper()} 4 KiB, {name}: {judged(ratio, most=COST_MAX)} times {median(plain):.2f} ms of CPU"
-            )
+            ratios = [one / other for one, other in zip(own, plain, strict=True)]
+            ratio = f"{judged(median(ratios), most=COST_MAX)} [{min(ratios):.2f}, {max(ratios):.2f}]"
+            lines.append(f"{verb.upper()} 4 KiB, {name}: {ratio} times {median(plain):.2f} ms of CPU")
     token = jwt.encode({"iss": "bench", "aud": "dwd", "sub": "pod", "exp": time.time() + 3_600}, signing, "RS256")
     for form, keys in (
         ({"Action": "AssumeRole"}, callers["ten policies"]),
         ({"Action": "AssumeRoleWithWebIdentity", "WebIdentityToken": token}, None),
     ):
-        rate = asyncio.run(sessions_per_second(cluster.s3["endpoint"], form, keys, 2 * seconds))
+        rate = asyncio.run(sessions_per_second(cluster.s3["endpoint"], form, keys, 5 * seconds))
         lines.append(f"{form['Action']}: {judged(rate, least=SESSIONS_MIN, digits=0)} a second")
     return lines
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=2.0, help="of one round")
+    parser.add_argument("--rounds", type=int, default=12)
+    parser.add_argument("--seconds", type=float, default=1.0, help="of one round")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         cluster = Cluster.up(Path(scratch), nodes=3, profile="rs-2-1")
