@@ -1,4 +1,4 @@
-"""Policies and roles on a real node with a gateway worker, through dwctl, boto3, the AWS CLI and the REST API."""
+"""Policies and roles on a real node with a gateway worker, through dwctl, the AWS CLI, the JavaScript SDK and REST."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import subprocess
+from itertools import product
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -19,6 +20,12 @@ from tests.integration.install import Node
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ROLE = "arn:aws:iam::000000000000:role/etl"
+CLIENTS = Path(__file__).parents[2] / ".venv-s3"
+JAVASCRIPT = """
+import { PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
+const s3 = new S3Client({ forcePathStyle: true });
+await s3.send(new PutObjectCommand({ Bucket: "bkt", Key: process.argv[1], Body: "x" }));
+"""
 
 
 @pytest.fixture(scope="module")
@@ -35,15 +42,19 @@ def node(tmp_path_factory: pytest.TempPathFactory):
         yield made
 
 
-def aws(node: Node, environment: dict[str, str], *arguments: str) -> subprocess.CompletedProcess[str]:
-    if (program := shutil.which("aws")) is None:
-        pytest.skip("the AWS CLI is not installed")
+def upload(node: Node, client: str, environment: dict[str, str], key: str) -> subprocess.CompletedProcess[str]:
+    if (program := shutil.which(client, path=f"{CLIENTS}/bin:{os.environ['PATH']}")) is None or not CLIENTS.is_dir():
+        pytest.skip(f"{client} is not installed: run `make s3`")
+    script = ("--input-type=module", "-e", JAVASCRIPT, key)
+    command = [program, *(("s3", "cp", __file__, f"s3://bkt/{key}") if client == "aws" else script)]
     own = {"PATH": os.environ["PATH"], "HOME": str(node.root), "AWS_EC2_METADATA_DISABLED": "true"}
-    own |= {"AWS_ENDPOINT_URL": f"http://{node.s3}", "AWS_DEFAULT_REGION": "auto", **environment}
-    return subprocess.run([program, *arguments], env=own, capture_output=True, text=True, timeout=120, check=False)
+    own |= {"AWS_ENDPOINT_URL": f"http://{node.s3}", "AWS_REGION": "auto", "AWS_DEFAULT_REGION": "auto", **environment}
+    return subprocess.run(
+        command, env=own, cwd=CLIENTS / "javascript", capture_output=True, text=True, timeout=120, check=False
+    )
 
 
-def test_aws_cli_assumes_a_role_by_its_settings_alone(node: Node, tmp_path: Path) -> None:
+def test_real_clients_assume_a_role_by_their_settings_alone(node: Node, tmp_path: Path) -> None:
     provider, key = Provider(), node.dwctl("key", "create", "ann").good().json
     provider.issuer = "https://kubernetes.default.svc"
     (tmp_path / "jwks").write_text(json.dumps({"keys": [provider.public]}))
@@ -58,10 +69,8 @@ def test_aws_cli_assumes_a_role_by_its_settings_alone(node: Node, tmp_path: Path
     node.dwctl("role", "create", "etl", "--policy=inbox", "--user=ann", "--provider=k8s", "--claim=sub=app:*").good()
     node.dwctl("settings", "set", "audit.objects", "writes", "--yes").good()
     by_token = {"AWS_ROLE_ARN": ROLE, "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token")}
-    for environment in ({"AWS_CONFIG_FILE": str(tmp_path / "config")}, by_token):
-        allowed, refused = (
-            aws(node, environment, "s3", "cp", str(tmp_path / "jwks"), f"s3://bkt/{one}/k") for one in ("in", "out")
-        )
+    for client, environment in product(("aws", "node"), ({"AWS_CONFIG_FILE": str(tmp_path / "config")}, by_token)):
+        allowed, refused = (upload(node, client, environment, key) for key in ("in/k", "out/k"))
         assert (allowed.returncode, "AccessDenied" in refused.stderr) == (0, True), allowed.stderr
 
     def is_audited() -> bool:

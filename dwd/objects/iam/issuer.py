@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
+import secrets
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -101,7 +103,7 @@ class SessionIssuer:
         if request.policy:
             _ = await in_turns(read_policy(policy.encode(), None))
         return Session(
-            secret=new_access_key().secret,
+            secret=secrets.token_hex(20),
             expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
             name=request.name,
             policy=policy,
@@ -112,7 +114,7 @@ class SessionIssuer:
     async def _issue(self, session: Session) -> Issued:
         if self._meta.version(CONTROL_GROUP) < VERSION:
             raise too_early("STS", VERSION)
-        access_key = SESSION_PREFIX + new_access_key().id[len(SESSION_PREFIX) :]
+        access_key = SESSION_PREFIX + base64.b32encode(secrets.token_bytes(10)).decode()
         return Issued(
             access_key=access_key, token=seal(session, access_key, await self._sealing_key()), session=session
         )

@@ -2,7 +2,7 @@
 
 `DWD_S3_SETTINGS` names a directory with one file of settings for each process (gw0.conf, gw1.conf, ...): processes have
 users of their own, so that none sees the buckets of another. `DWD_S3_RESULTS` names the file that results go to, one
-JSON document a line. The suite has an environment of its own, so this module imports nothing of the project.
+JSON document a line. The suite has an environment of its own, so this module imports nothing of dwd.
 """
 
 from __future__ import annotations
@@ -13,15 +13,24 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from tests.s3.conformance.iam_client import IamClient
+
 os.environ["S3TEST_CONF"] = str(
     Path(os.environ["DWD_S3_SETTINGS"]) / f"{os.environ.get('PYTEST_XDIST_WORKER', 'gw0')}.conf"
 )
 ERROR_CHARACTERS = 300
+LEFT_OUT = ("STANDARD_IA", "GLACIER", "assume_role_creds_expiry")
 
 
 def pytest_collection_modifyitems(items: list[Any]) -> None:
-    """Leaves out the repetitions of tests for every pair of storage classes: their hundreds would drown the score."""
-    items[:] = [item for item in items if "STANDARD_IA" not in item.name and "GLACIER" not in item.name]
+    """Leaves out the repetitions of tests for every pair of storage classes: their hundreds would drown the score.
+
+    The test of a session's expiry is left out too, because it sleeps for 15 minutes.
+    """
+    items[:] = [item for item in items if not any(one in item.name for one in LEFT_OUT)]
+    for item in items:
+        if item.module.__name__.endswith("test_sts"):
+            item.module.get_iam_client = IamClient
 
 
 def pytest_runtest_setup(item: Any) -> None:
@@ -29,6 +38,8 @@ def pytest_runtest_setup(item: Any) -> None:
     suite = sys.modules[item.module.__package__]
     if suite.prefix:
         suite.prefix = suite.choose_bucket_prefix("dwd-{random}-")
+        if item.module.__name__.endswith("test_sts"):
+            suite.nuke_prefixed_buckets(prefix="test1")
 
 
 class Results:

@@ -23,11 +23,13 @@ from urllib.parse import urlsplit
 
 import boto3
 
+from tests.fakes.iam import Provider
 from tests.integration.harness import Cluster
+from tests.s3.conformance.iam_client import PROVIDER
 from tests.s3.conformance.scorecard import Result, scorecard
 
 ROOT = Path(__file__).resolve().parents[3]
-SUITE = "s3tests/functional/test_s3.py"
+SUITE, STS_SUITE = "s3tests/functional/test_s3.py", "s3tests/functional/test_sts.py"
 NODES = 3
 DAY_SECONDS = 10
 """How long the suite takes a day of lifecycle rules to be."""
@@ -46,7 +48,8 @@ def main() -> None:
         settings = settings_of(running, options.jobs)
         results = Path(scratch) / "results"
         results.touch()
-        run_suite(options, settings, results)
+        run_suite(options, running, settings, results, SUITE)
+        run_suite(options, running, settings, results, STS_SUITE)
         found = scorecard(read(line) for line in results.read_text().splitlines())
     if options.json:
         options.json.write_text(found.json() + "\n")
@@ -95,12 +98,23 @@ def settings_of(running: Cluster, processes: int) -> Path:
             made = running.dwctl("keyring", "create", name)
             assert made.code in {0, CONFLICT}, made.err
         folder.mkdir()
+        (folder / "webidentity").write_text(json.dumps(web_identity(running, folder / "jwks")))
     for number in range(processes):
         path = folder / f"gw{number}.conf"
         if not path.exists():
             endpoints = running.document["s3"]["endpoints"]
             write_settings(running, path, endpoints[number % len(endpoints)])
     return folder
+
+
+def web_identity(running: Cluster, jwks: Path) -> dict[str, str]:
+    """Adds an OIDC provider that is never asked, and returns the suite's settings for a token of it."""
+    provider, claims = Provider(), {"aud": "dwd", "sub": "app", "azp": "client"}
+    provider.issuer = PROVIDER
+    jwks.write_text(json.dumps({"keys": [provider.public]}))
+    running.dwctl("oidc", "set", PROVIDER, f"--issuer={PROVIDER}", "--audience=dwd", f"--jwks-file={jwks}").good()
+    token = provider.token(**claims, exp=2**32)
+    return {**claims, "token": token, "user_token": token, "thumbprint": "0" * 40, "KC_REALM": "demo"}
 
 
 def write_settings(running: Cluster, path: Path, url: str) -> None:
@@ -121,6 +135,7 @@ def write_settings(running: Cluster, path: Path, url: str) -> None:
             "fixtures": {"bucket prefix": "dwd-{random}-"},
             **users,
             "s3 main": main,
+            "webidentity": json.loads((path.parent / "webidentity").read_text()),
             "s3 tenant": {**users["s3 tenant"], "tenant": ""},
             **dict.fromkeys(("iam", "iam root", "iam alt root"), main),
         }
@@ -151,9 +166,9 @@ def user(running: Cluster, name: str) -> dict[str, str]:
     }
 
 
-def run_suite(options: argparse.Namespace, settings: Path, results: Path) -> None:
-    """Returns when every test was run; how they ended stands in `results`."""
-    parallel = [f"-n{options.jobs}", "--dist=worksteal"] if options.jobs > 1 else []
+def run_suite(options: argparse.Namespace, running: Cluster, settings: Path, results: Path, suite: str) -> None:
+    """Returns when every test was run; how they ended stands in `results`. The STS tests share a bucket name."""
+    parallel = [f"-n{options.jobs}", "--dist=worksteal"] if options.jobs > 1 and suite != STS_SUITE else []
     chosen = ["-k", options.only] if options.only else []
     subprocess.run(
         [
@@ -161,7 +176,7 @@ def run_suite(options: argparse.Namespace, settings: Path, results: Path) -> Non
                 options.python.absolute(),
                 "-m",
                 "pytest",
-                SUITE,
+                suite,
                 "-p",
                 "tests.s3.conformance.plugin",
                 "-p",
@@ -177,6 +192,8 @@ def run_suite(options: argparse.Namespace, settings: Path, results: Path) -> Non
             "PYTHONDONTWRITEBYTECODE": "1",
             "DWD_S3_SETTINGS": str(settings),
             "DWD_S3_RESULTS": str(results),
+            "DWD_S3_DWCTL": json.dumps([sys.executable, "-m", "dwctl.main"]),
+            "DWCTL_CLUSTER": str(running.root / "cluster.json"),
             "AWS_DEFAULT_REGION": "us-east-1",
             "BOTO_DISABLE_CRT": "true",  # it refuses to sign the expired URLs that three tests send
         },

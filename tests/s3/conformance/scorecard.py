@@ -16,6 +16,7 @@ FAILED = "failed"
 NOT_OFFERED = "not offered"
 
 FEATURES: Mapping[str, str] = {
+    "STS": r"assume_role|session_(policy|token)|caller_identity",
     "access logging": r"bucket_logging",
     "lifecycle": r"lifecycle|delete_marker_expiration",
     "storage classes": r"storage_class|cloud|restore|read_through",
@@ -52,6 +53,11 @@ APART: Sequence[tuple[str, frozenset[str], str]] = (
     (r"account_usage|bucket_usage|head_extended|_unordered", frozenset(), _EXTENSION),
     (r"^bucket_policy_(different_tenant|tenanted_bucket)$", frozenset(), "buckets of tenants: " + _EXTENSION),
     (r".", frozenset({"iam_account"}), "accounts are AWS IAM's; users are made with `dwctl user`"),
+    (r"^get_caller_identity", frozenset(), "accounts are AWS IAM's; users are made with `dwctl user`"),
+    (r".", frozenset({"abac_test"}), "session tags are not offered"),
+    (r"^session_policy_(bucket_policy_(deny|session_arn)|copy_object)$", frozenset(), "policies cannot name sessions"),
+    (r"^assume_role_.*_head_nonexistent$", frozenset(), "AWS refuses a principal in the policy of a role"),
+    (r"^get_session_token$", frozenset(), "the condition key sts:authentication: " + _EXTENSION),
     (r"torrent", frozenset(), "AWS has ended BitTorrent"),
     (r"^sse_kms_multipart_invalid_chunks", frozenset(), "AWS refuses a part that asks for another encryption"),
     (r"^bucket_policy_multipart$", frozenset(), "AWS refuses a policy whose actions do not apply to its resources"),
