@@ -7,9 +7,10 @@ in fewer, not more.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import not_offered
@@ -18,10 +19,11 @@ from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.iam.entities import STS_USER
 from dwd.meta.core.control.rows import AtRest, BucketRow
+from dwd.meta.core.receipt import Receipt
 from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, decide_on_cluster
+from dwd.objects.access.decide import BucketRules, decide, decide_on_cluster
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
@@ -34,6 +36,7 @@ from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import list_wanted
+from dwd.objects.new_objects import grants_more
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
@@ -48,6 +51,7 @@ async def create_bucket(
     encryption: Encryption | None = None,
     ownership: Ownership | None = None,
     acl: AclSpec | None = None,
+    then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
     """Raises AlreadyExists objects.bucket_owned_by_you / objects.bucket_exists, InvalidArgument (name, profile, too few
@@ -57,6 +61,12 @@ async def create_bucket(
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
     owner = STS_USER if caller.user.startswith(ROLE) else caller.user
+    opening = {
+        Action.PUT_BUCKET_ACL: grants_more(acl, owner),
+        Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
+    }
+    for action in (*then, *(one for one, is_needed in opening.items() if is_needed)):
+        require_allowed(action, decide(request_of(caller, action, bucket, owner=owner), BucketRules(owner=owner)))
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, owner, ownership, acl, deadline=deadline)
@@ -78,7 +88,7 @@ async def create_bucket(
         at_rest=at_rest,
         sealed_key=context.keys.new_bucket_key(bucket),
     )
-    receipt = await context.meta.control(command, deadline=deadline)
+    receipt = await _create(context, command, deadline)
     for kind, document in documents.items():
         await keep_document(context, bucket, kind, document, deadline=deadline)
     return BucketInfo(
@@ -89,6 +99,16 @@ async def create_bucket(
         compression=at_rest.compression,
         encryption=encryption_of(at_rest),
     )
+
+
+async def _create(context: Context, command: CreateBucket, deadline: float) -> Receipt:
+    """All roles create buckets under one owner, so none can take an existing one for its own."""
+    try:
+        return await context.meta.control(command, deadline=deadline)
+    except AlreadyExists:
+        if command.owner != STS_USER:
+            raise
+        raise AlreadyExists("objects.bucket_exists", f"the name {command.name} is taken") from None
 
 
 def default_encryption(context: Context) -> Encryption:

@@ -16,6 +16,7 @@ from dwd.objects.access.acl import AclSpec, Canned, Grant, Permission, canned_ac
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, ObjectRules
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import decode_object, encode_object
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import BucketAccess
@@ -47,6 +48,8 @@ async def admit(
         at.require(Action.PUT_OBJECT_RETENTION, key)
     if headers.lock is not None and headers.lock.hold:
         at.require(Action.PUT_OBJECT_LEGAL_HOLD, key)
+    if at.caller.rights is not None and grants_more(wish, at.row.owner):
+        at.require(Action.PUT_OBJECT_ACL, key)
     if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:
         kms = _admit_encryption(context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions())
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
@@ -88,14 +91,20 @@ async def _owned(
 def _owner(caller: Caller, rules: BucketRules, wish: AclSpec | None) -> str:
     """What nobody in particular writes belongs to the bucket's owner: somebody must be able to use it."""
     given = rules.ownership is Ownership.PREFERRED and wish is not None and gives_it_away(wish, rules.owner)
-    return rules.owner if given or not caller.user else caller.user
+    return rules.owner if given or not caller.user or caller.user.startswith(ROLE) else caller.user
 
 
 def _changes_nothing(wish: AclSpec, caller: Caller, bucket_owner: str) -> bool:
     """Whether a list says what is so in every bucket without lists. AWS refuses `private` there, and with it clients
-    that always send it, like rclone 1.60; from the bucket's owner it means no more than what holds.
+    that always send it, like rclone 1.60; from the bucket's owner, or a caller with policies, it means what holds.
     """
-    return gives_it_away(wish, bucket_owner) or (wish.canned is Canned.PRIVATE and caller.user == bucket_owner)
+    may_say_private = caller.user == bucket_owner or caller.rights is not None
+    return gives_it_away(wish, bucket_owner) or (wish.canned is Canned.PRIVATE and may_say_private)
+
+
+def grants_more(wish: AclSpec | None, bucket_owner: str) -> bool:
+    """Returns whether a list lets in anybody but the owners of the object and the bucket."""
+    return wish is not None and wish.canned is not Canned.PRIVATE and not gives_it_away(wish, bucket_owner)
 
 
 def gives_it_away(wish: AclSpec, bucket_owner: str) -> bool:

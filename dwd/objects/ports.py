@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Protocol
 
 from dwd.base.policy import Policy
@@ -98,9 +98,10 @@ class Objects(Uploads, Protocol):
         encryption: Encryption | None = None,
         ownership: Ownership | None = None,
         acl: AclSpec | None = None,
+        then: Sequence[Action] = (),
         deadline: float,
     ) -> BucketInfo:
-        """`compression`, `encryption` None: the cluster's default.
+        """`compression`, `encryption` None: the cluster's default. The caller must be allowed `then` on the new bucket.
         Raises AlreadyExists: objects.bucket_owned_by_you / objects.bucket_exists; InvalidArgument.
         """
         ...

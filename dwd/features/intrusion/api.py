@@ -14,7 +14,7 @@ from dwd.base.units import DAY_SECONDS
 from dwd.features.context import FeatureContext
 from dwd.features.intrusion.core.cidr import format_cidr, parse_cidr
 from dwd.features.intrusion.core.detectors import TABLE, Detector
-from dwd.features.intrusion.core.lockouts import ALLOWANCES_MAX, Allowance, Lockout, Lockouts
+from dwd.features.intrusion.core.lockouts import ALLOWANCES_MAX, OIDC_SUBJECT, Allowance, Lockout, Lockouts
 from dwd.features.intrusion.rpc.reports import decode_report
 from dwd.features.intrusion.store import IntrusionStore
 from dwd.features.intrusion.wiring import intrusion_worker
@@ -28,7 +28,7 @@ EVENTS_DEFAULT = 100
 EVENTS_MAX = 1_000
 TARGET_CHARACTERS_MAX = 100
 COMMENT_CHARACTERS_MAX = 200
-_ACCOUNTS = ("user/", "token/", "operator/")
+_ACCOUNTS = ("user/", "token/", "operator/", OIDC_SUBJECT)
 _TARGETS = "specify an address, a network such as 10.1.0.0/16, a key or token ID, or an account such as user/ann"
 
 

@@ -27,7 +27,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
-from dwd.objects.access.principals import Principal
+from dwd.objects.access.principals import ROLE, Principal
 from dwd.objects.access.public import NOTHING_BLOCKED, PublicAccessBlock
 from dwd.objects.access.rights import Rights
 
@@ -179,7 +179,8 @@ def _permission(request: Request, rules: BucketRules, *, owns: bool) -> Decision
     action, principal, found = request.action, request.principal, request.found
     if principal.admin:
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
-    theirs = found is not None and bool(principal.user) and found.owner == principal.user
+    can_own = bool(principal.user) and not principal.user.startswith(ROLE)  # a role's sessions differ in their rights
+    theirs = found is not None and can_own and found.owner == principal.user
     if _is_foreign(request, rules):
         if theirs:
             return Decision(allowed=True, reason=Reason.OWNS_OBJECT)

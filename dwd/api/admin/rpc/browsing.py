@@ -20,7 +20,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.iam.entities import GENERATION, STS_USER, Entity
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.events import record
 from dwd.meta.records import Records
@@ -195,11 +195,13 @@ async def _keys_of(context: AdminContext, owner: str) -> Keys:
     """Chooses the owner's newest key without limits, which a rotation of keys removes last."""
     found = await user_view(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
-    unlimited = (one for one in found.keys if not context.meta.view.iam(Entity.KEY, one.access_key))
+    unlimited = (one for one in found.keys if context.meta.view.iam(Entity.KEY, one.access_key).keys() <= {GENERATION})
     usable = [one for one in unlimited if Standing.DISABLED not in {one.standing, found.user.standing}]
     if not usable:
         message = f"bucket owner {owner} has no active, unlimited access key to sign a link with"
-        raise Conflict("share.no_key", message, hint=f"run `dwctl key create {owner}` to create one")
+        own = "a role has created this bucket: presign the link with an S3 client"
+        hint = own if owner == STS_USER else f"run `dwctl key create {owner}` to create one"
+        raise Conflict("share.no_key", message, hint=hint)
     row = max(usable, key=lambda one: one.created)
     secret = decrypt_secret(context.keyring().for_purpose(PURPOSE), row.access_key, row.sealed_secret)
     return Keys(access_key=row.access_key, secret_key=secret)

@@ -13,10 +13,12 @@ from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.access.acl import AclSpec, Canned
+from dwd.objects.access.actions import Action
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.runtime.turns import in_turns
 
+_LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
 _NAMESPACE = "x-amz-bucket-namespace"
 FIRST_REGION = "us-east-1"
 """Here, and nowhere else, to make a bucket again that one has already succeeds. Clients do so after a failure, and what
@@ -56,9 +58,11 @@ async def handle_put(exchange: Exchange) -> Reply:
             "was sent to.",
         )
     ownership, acl = ownership_of_headers(exchange.head.headers), read_acl_headers(exchange.head.headers)
+    locks = exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true"
+    then = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
     try:
         await exchange.objects.create_bucket(
-            exchange.caller, bucket, ownership=ownership, acl=acl, deadline=exchange.deadline()
+            exchange.caller, bucket, ownership=ownership, acl=acl, then=then, deadline=exchange.deadline()
         )
     except AlreadyExists as error:
         if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
@@ -68,7 +72,7 @@ async def handle_put(exchange: Exchange) -> Reply:
             raise
         if ownership is not None:
             await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
-    if exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true":
+    if locks:
         await _enable_locks(exchange)
     if tags:
         await exchange.keep_document(TAGGING, tags)
@@ -78,7 +82,7 @@ async def handle_put(exchange: Exchange) -> Reply:
 async def _enable_locks(exchange: Exchange) -> None:
     """Leaves a rule alone that the bucket has already."""
     caller, bucket = exchange.caller, exchange.head.bucket
-    if not (await exchange.objects.bucket(caller, bucket, deadline=exchange.deadline())).locks:
+    if not (await exchange.objects.bucket(caller, bucket, action=None, deadline=exchange.deadline())).locks:
         await exchange.objects.set_versioning(caller, bucket, Versioning.ENABLED, deadline=exchange.deadline())
         await exchange.keep_document(OBJECT_LOCK, encode_rule(LockRule()))
 

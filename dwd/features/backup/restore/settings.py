@@ -239,14 +239,15 @@ class Settings:
                 f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
             )
             return
+        lacking = self._iam.lacking(dict(user.iam))
         if self.is_new(row):
             yield CreateUser(name=user.name, admin=user.admin)
-            if user.standing is not Standing.ENABLED:
-                yield SetUserState(name=user.name, standing=user.standing)
+            if lacking or user.standing is not Standing.ENABLED:
+                yield SetUserState(name=user.name, standing=Standing.DISABLED)
         if user.quota != NO_QUOTA and self._view.quota(Holder.USER, user.name) == NO_QUOTA:
             yield SetQuota(holder=Holder.USER, name=user.name, quota=user.quota)
-        if lacking := self._iam.lacking(dict(user.iam)):
-            self.notes.append(f"user {user.name} is restored without access keys and policies: its {lacking} is not")
+        if lacking:
+            self.notes.append(f"user {user.name} is disabled, without keys or policies: its {lacking} is not restored")
             return
         if user.iam and self.is_new(row):
             yield ChangeIam(edits=(edit_of(Entity.USER, user.name, dict(user.iam)),))

@@ -13,7 +13,7 @@ from dwd.features.intrusion.core.brute_force import SignInDetectors
 from dwd.features.intrusion.core.cidr import cidrs_of
 from dwd.features.intrusion.core.detections import CHANGES_MAX, Detection, Round, within
 from dwd.features.intrusion.core.detectors import TABLE, Detector
-from dwd.features.intrusion.core.lockouts import Subject
+from dwd.features.intrusion.core.lockouts import OIDC_SUBJECT, Subject
 from dwd.features.intrusion.core.windows import Counts, Members
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
@@ -78,7 +78,8 @@ class Misuse:
         address, network = cidrs_of(use.address)
         caller = Subject(who=use.who, credential=use.credential, place=address)
         # Whoever holds a presigned URL has proved nothing about the account's networks.
-        new = bool(use.who and network) and not use.presigned and _learn(round_, caller, network)
+        is_account = bool(use.who) and not use.who.startswith(OIDC_SUBJECT)  # a provider has subjects without number
+        new = is_account and bool(network) and not use.presigned and _learn(round_, caller, network)
         if use.regranted:
             _ = self._regranted.add(use.bucket, 1, round_.now_ms)
         # What comes from a new network is counted apart, so that the owner's own work neither adds to it nor hides it.

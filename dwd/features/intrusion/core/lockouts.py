@@ -19,6 +19,7 @@ from dwd.features.intrusion.core.cidr import overlap
 from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.settings import LOCKOUT_SECONDS_MAX
 
+OIDC_SUBJECT = "oidc/"
 UNFAMILIAR = "unfamiliar"
 GUESSERS_MAX = 400
 MISUSERS_MAX = 100

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import random  # noqa: TID251 - seeded contents
+from dataclasses import replace
 
 import pytest
 
@@ -199,3 +200,12 @@ def test_names_that_one_node_does_not_follow_are_followed_by_another() -> None:
 
     chosen = unseen(b"the attacker's own", [f"{number}.txt" for number in range(1_000)])
     assert 0.15 < 1 - len(unseen(b"ours", chosen)) / len(chosen) < 0.25
+
+
+def test_networks_of_oidc_subjects_are_not_learnt() -> None:
+    watched = Watched()
+    key = watched.key("ann")
+    watched.keys[key] = replace(watched.keys[key], who="oidc/k8s/" + "x" * 255)
+    watched.send(key, HOME)
+    watched.passes(1)
+    assert watched.writes == 0

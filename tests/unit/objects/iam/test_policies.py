@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.api.admin.rpc.browsing import _keys_of
 from dwd.base.errors import DwError
 from dwd.features.sql.core.ranges import ALL
 from dwd.features.sql.tables.buckets import bucket_rows
@@ -212,3 +213,24 @@ async def test_sql_tables_leave_out_buckets_that_others_have_shared(world: World
     scan = SimpleNamespace(columns=["name", "versioning"], ranges=lambda _: ALL)
     assert [row["name"] async for page in bucket_rows(world.node.context, access, scan) for row in page] == ["anns"]
     assert await ann.buckets() == ["anns", "one"]
+
+
+async def test_headers_of_a_new_bucket_or_object_need_the_rights_of_what_they_set(world: World) -> None:
+    await world.user("ann")
+    key = await world.key("owner", policy=policy(("Allow", "CreateBucket", "*"), ("Allow", "PutObject", "*")))
+    for more in ({"ObjectLockEnabledForBucket": True}, {"ObjectOwnership": "ObjectWriter"}, {"GrantRead": "id=ann"}):
+        assert await key.code("create_bucket", Bucket="new", **more) == DENIED
+    owner = await world.key("owner")
+    assert await owner.buckets() == ["one", "two"]
+    await owner.call("create_bucket", Bucket="new", ObjectOwnership="ObjectWriter")
+    wishes = ({"GrantRead": "id=ann"}, {"ACL": "private"})
+    assert [await key.code("put_object", Bucket="new", Key="k", **one) for one in wishes] == [DENIED, OK]
+    locking = policy(*(("Allow", one, "*") for one in ("CreateBucket", "PutBucketVersioning", "PutBucketObjectLock*")))
+    key = await world.key("owner", policy=locking)
+    assert await key.code("create_bucket", Bucket="locked", ObjectLockEnabledForBucket=True) == OK
+
+
+async def test_links_are_signed_with_a_key_without_limits(world: World) -> None:
+    await world.key("owner", id="app", secret="long enough")
+    await world.key("owner", expires_unix_ms=2**42)
+    assert (await _keys_of(world.context, "owner")).access_key == "app"

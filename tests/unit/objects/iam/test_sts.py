@@ -184,3 +184,29 @@ async def test_what_is_denied_to_a_user_stays_denied_in_a_role(world: World) -> 
     await world.admin("PutIamPolicy", name="guard", document=policy(("Deny", "*", "one/*")))
     await world.admin("CreateIamGroup", name="guarded", policies=["guard"], users=["bob"])
     assert [await session.get(f"{one}/a/k") for one in ("one", "two")] == [DENIED, OK]
+
+
+async def test_sessions_of_one_role_do_not_own_what_the_others_wrote(world: World, provider: Provider) -> None:
+    owner = await world.key("owner")
+    writer = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
+    await owner.call("put_bucket_ownership_controls", Bucket="one", OwnershipControls=writer)
+    await world.admin("PutIamPolicy", name="homes", document=policy(("Allow", "*", "one/${jwt:sub}/*")))
+    await world.admin("PutOidcProvider", name="staff", issuer=provider.issuer, audiences=["dwd"])
+    await world.admin("CreateIamRole", name="homes", policies=["homes"], provider="staff", claims=["sub=*"])
+    asked = {"RoleArn": "arn:aws:iam:::role/homes", "RoleSessionName": "s1"}
+    al, bo = [
+        await owner.session("assume_role_with_web_identity", WebIdentityToken=provider.token(sub=one), **asked)
+        for one in ("al", "bo")
+    ]
+    assert await al.put("one/al/k") == OK
+    assert [await one.get("one/al/k") for one in (al, bo, owner)] == [OK, DENIED, OK]
+    upload = {"Bucket": "one", "Key": "al/m"}
+    upload["UploadId"] = (await al.call("create_multipart_upload", **upload))["UploadId"]
+    assert [await one.code("abort_multipart_upload", **upload) for one in (bo, al)] == [DENIED, OK]
+
+
+async def test_role_takes_no_existing_bucket_for_its_own(world: World) -> None:
+    await world.admin("CreateIamRole", name="all", policies=["readwrite"], users=["owner"])
+    key = await world.key("owner")
+    session = await key.session("assume_role", RoleArn="arn:aws:iam:::role/all", RoleSessionName="s1")
+    assert [await session.code("create_bucket", Bucket="new") for _ in range(2)] == [OK, "BucketAlreadyExists"]

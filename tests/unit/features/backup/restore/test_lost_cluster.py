@@ -382,5 +382,6 @@ async def test_keys_come_back_only_with_the_rights_that_they_had(site: Site, new
     await restored(new)
 
     assert (new.meta.view.access_key(key.id).key is None) == is_taken
+    assert (new.meta.view.user("ann").standing is Standing.DISABLED) == is_taken
     wanted = [{} if is_taken else site.meta.view.iam(one.kind, one.name) for one in edits[1:]]
     assert [new.meta.view.iam(one.kind, one.name) for one in edits[1:]] == wanted
