@@ -24,6 +24,7 @@ from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.meta.core.control.iam.entities import GENERATION, Attributes
+from dwd.base.units import MIB
 from dwd.net.keys.access_keys import ID_CHARS, AccessKey
 
 SESSION_PREFIX = "DWST"
@@ -32,6 +33,8 @@ TOKEN_CHARACTERS_MAX = 8_000
 """Proxies commonly accept header lines of 8 KiB."""
 _FORMAT = b"\x01"
 _SALT_BYTES = 16
+_PLAIN_BYTES_MAX = MIB
+"""More than a request to STS can carry."""
 _HEAD_BYTES = len(_FORMAT) + ID_CHARS + _SALT_BYTES
 _NONCE = bytes(12)
 """It can be fixed, because no key is used twice."""
@@ -107,7 +110,7 @@ def unseal(token: str, access_key: str, secret: str) -> Session:
         packed = _cipher(secret, raw[:_HEAD_BYTES], access_key).decrypt(_NONCE, raw[_HEAD_BYTES:], None)
     except InvalidTag:
         raise invalid_token() from None
-    return from_json(Session, zlib.decompress(packed))
+    return from_json(Session, zlib.decompressobj().decompress(packed, _PLAIN_BYTES_MAX))
 
 
 def invalid_token() -> Unauthenticated:
