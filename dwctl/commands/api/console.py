@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from typing import Annotated
 from urllib.parse import urlsplit
@@ -36,7 +36,7 @@ def console(
 ) -> None:
     """Print a one-time sign-in link for the web console."""
     via = via.removesuffix("/")
-    if via and not _ORIGIN.fullmatch(via):
+    if via and not _is_origin(via):
         raise InvalidArgument("console.via", f"invalid origin: {via[:80]!r}", hint="use the form http://localhost:8490")
     with _client_of(node, client) as chosen:
         link = chosen.change(chosen.console.CreateLink, chosen.console_pb.CreateLinkRequest())
@@ -48,6 +48,12 @@ def console(
             f"the role {link.role}.{_TUNNEL if _needs_tunnel(url) else ''}"
         ),
     )
+
+
+def _is_origin(text: str) -> bool:
+    with suppress(ValueError):
+        return bool(_ORIGIN.fullmatch(text) and urlsplit(text).hostname)
+    return False
 
 
 def _needs_tunnel(url: str) -> bool:
