@@ -23,8 +23,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.meta.core.control.iam.entities import GENERATION, Attributes
 from dwd.base.units import MIB
+from dwd.meta.core.control.iam.entities import GENERATION, Attributes
 from dwd.net.keys.access_keys import ID_CHARS, AccessKey
 
 SESSION_PREFIX = "DWST"
