@@ -122,6 +122,7 @@ class MemoryObjects:
         encryption: Encryption | None = None,
         ownership: Ownership | None = None,
         acl: AclSpec | None = None,
+        then: object = (),
         deadline: float,
     ) -> BucketInfo:
         found = self._buckets.get(bucket)
