@@ -88,6 +88,7 @@ def test_matcher_is_kept_when_alerts_can_fit(typed: str) -> None:
 def test_filters_know_the_actions_and_events_that_the_source_names() -> None:
     source = "".join(path.read_text() for path in (ROOT / "dwd").rglob("*.py"))
     assert (
-        set(re.findall(r'"((?!s3|aws|admin|bucket|cluster|object|service)[a-z]+:[A-Z][a-z][A-Za-z]+)"', source)) <= OWN_ACTIONS
+        set(re.findall(r'"((?!s3|aws|admin|bucket|cluster|object|service)[a-z]+:[A-Z][a-z][A-Za-z]+)"', source))
+        <= OWN_ACTIONS
     )
     assert {"node.down"} < set(re.findall(r'RecordEvent\(\s*kind="([a-z_.]+)"', source)) <= KINDS
