@@ -63,6 +63,7 @@ class Machine:
     """A release that is not installed."""
     faults: tuple[str, ...] = ()
     """What a release says when it is examined."""
+    worker_crashed_at: float | None = None
 
 
 @dataclass(kw_only=True)
@@ -257,8 +258,11 @@ class Site:
         uptime = self._uptime(name)
         behind = uptime < CATCH_UP_SECONDS or self._has(name, self.flaws.never_catches_up)
         leaked = int(uptime * self.flaws.leak_per_second) if machine.runs == self.target else 0
+        crashed_at = machine.worker_crashed_at
         return NodeSnapshot(
             row=row,
+            child_failure="" if crashed_at is None else "gateway worker 1 was killed by SIGSEGV",
+            child_failure_age_seconds=self.clock.monotonic() - (crashed_at or 0),
             release=machine.runs,
             uptime_seconds=uptime,
             memory_bytes=200 * MIB + leaked,

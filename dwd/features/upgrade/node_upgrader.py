@@ -141,6 +141,14 @@ class NodeUpgrader:
     async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
         return await self._enter(passage, Stage.FAILED, reason)
 
+    async def later_fault(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
+        """Returns how a node that is done has crashed on its new release, or nothing."""
+        now_ms = self._clock.unix_ms()
+        if node.child_failure and node.child_failure_age_seconds * 1000 <= now_ms - passage.began_unix_ms:
+            return f"its {node.child_failure}"
+        has_restarted = node.uptime_seconds * 1000 < now_ms - passage.stage_unix_ms
+        return _fault(passage, await self._look(node)) if has_restarted else ""
+
     async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
         names = [one.node for one in passages if one.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]

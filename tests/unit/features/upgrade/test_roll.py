@@ -176,6 +176,27 @@ async def test_upgrade_stops_when_a_node_fails_and_another_operator_resumes_it(f
     assert site.switches.count(("n2", NEW)) == 1
 
 
+@pytest.mark.parametrize(
+    ("crashes", "text"), [(0, "its gateway worker 1 was killed by SIGSEGV"), (3, "it has crashed 3 times")]
+)
+@virtually
+async def test_upgrade_stops_when_a_node_of_an_earlier_wave_crashes(crashes: int, text: str) -> None:
+    site = Site(zones="abcd")
+
+    def crash_n3(switching: str) -> None:
+        if switching == "n4" and crashes:
+            for _ in range(crashes):
+                site.crash("n3")
+        elif switching == "n4":
+            site.machines["n3"].worker_crashed_at = site.clock.monotonic()
+
+    site.on_switch = crash_n3
+    failed(await site.run(), "upgrade.stopped", f"n3 failed: {text}")
+    assert site.machines["n1"].runs == OLD
+    assert (await resumed(site)).state is JobState.DONE
+    is_at(site, NEW, Phase.UPGRADED)
+
+
 @virtually
 async def test_all_go_back_and_the_broken_node_first_when_that_was_ordered() -> None:
     site = Site()
