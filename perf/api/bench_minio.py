@@ -12,6 +12,7 @@ import contextlib
 import os
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product
@@ -38,7 +39,9 @@ STORED_BYTES, STORED_MAX = 256 * MIB, 256
 """Reads go round so many objects."""
 DELETED_KEYS = 1_000
 STORE_SECONDS_MAX = 600.0
-WIDTH_IN_FILES = 160
+WIDTH_IN_FILES = 200
+IDLE_SECONDS = 10.0
+IDLE_PERCENT_MAX = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +55,7 @@ class Round:
     rate: float
     cpu_ms: float
     p99_of_p50: float
+    peak_mib: float
 
 
 def fill(store: Store, prefix: str, size: int, count: int) -> None:
@@ -68,6 +72,7 @@ def one_round(store: Store, case: Case, seconds: float, *, is_first: bool) -> Ro
     elif case.verb == "delete" or is_first:
         fill(store, prefix, case.size, DELETED_KEYS if case.verb == "delete" else stored)
     os.sync()
+    store.forget_peak()
     before = store.cpu_seconds()
     load = {"verb": case.verb, "size": case.size, "concurrency": case.concurrency, "count": count[case.verb]}
     result = store.ask(spread=True, bucket=BUCKET, prefix=prefix, seconds=seconds, stored=stored, **load)
@@ -81,6 +86,7 @@ def one_round(store: Store, case: Case, seconds: float, *, is_first: bool) -> Ro
         rate=done / result.seconds,
         cpu_ms=(store.cpu_seconds() - before) / done * 1e3,
         p99_of_p50=p99 / p50,
+        peak_mib=store.memory().peaks_mib,
     )
 
 
@@ -109,7 +115,18 @@ def row(case: Case, found: dict[Store, list[Round]], costs: unit_costs.UnitCosts
         *(f"{median(one.cpu_ms for one in each):.1f}" for each in found.values()),
         f"{costs.floor_ms(case):.1f}",
         f"{median(one.p99_of_p50 for one in ours):.1f}",
+        *(f"{max(one.peak_mib for one in each):,.0f}" for each in found.values()),
     ]
+
+
+def idle(stores: Sequence[Store]) -> str:
+    """Says what share of a core each store uses without requests, once its warm-up has settled."""
+    time.sleep(IDLE_SECONDS)
+    before = [store.cpu_seconds() for store in stores]
+    time.sleep(IDLE_SECONDS)
+    ours, *others = ((one.cpu_seconds() - then) / IDLE_SECONDS * 100 for one, then in zip(stores, before, strict=True))
+    theirs = "".join(f", {one.name} {share:.0f}" for one, share in zip(stores[1:], others, strict=True))
+    return f"Idle, in % of a core: dwd {judged(ours, most=IDLE_PERCENT_MAX, digits=0)}{theirs}"
 
 
 def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None, further: Sequence[str]) -> list[Store]:
@@ -157,20 +174,22 @@ def main() -> None:
     console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         costs = unit_costs.measure(Path(scratch))
-    rows = []
+    rows, at_rest = [], ""
     for size, count in product(options.sizes, options.concurrencies):
         verbs = [one for one in options.verbs if one != "delete" or (size == 4 * KIB and count > 1)]
         with warm_stores(options) as stores:  # new ones, which frees the disk of the earlier cases
+            at_rest = at_rest or idle(stores)
             for case in (Case(verb=verb, size=size, concurrency=count) for verb in verbs):
                 rows.append(row(case, measure(stores, case, options.seconds, options.rounds), costs))
                 console.print("  ".join(rows[-1]), style="dim")
     ratios = [f"over {one.name}" for one in stores[1:]]
     times = [f"ms of CPU: {one.name}" for one in stores]
-    table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", box=None)
+    peaks = [f"peak MiB: {one.name}" for one in stores]
+    table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", *peaks, box=None)
     for cells in rows:
         table.add_row(*cells)
-    console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.\n" + str(costs))
-    sys.exit(1 if any("!" in str(cell) for cell in table.columns[2].cells) else 0)
+    console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.", str(costs), at_rest, sep="\n")
+    sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[2].cells, at_rest)) else 0)
 
 
 if __name__ == "__main__":

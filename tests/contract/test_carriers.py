@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Scattered
 from tests.contract.wires import WIRES, Wire, bounded
 from tests.fakes.windows import fix_windows
 
@@ -58,6 +59,16 @@ async def test_messages_arrive_whole_and_in_order_when_they_go_both_ways(make: A
             heard.append(message)
     assert heard == said
     assert await carrier.read() is None
+
+
+@bounded
+async def test_a_large_batch_arrives_as_one_message_when_it_is_written_in_pieces(make: Any) -> None:
+    carrier, codec = (await make()).open(), BatchCodec()
+    batch = codec.join([(1, [b"head", memoryview(BIG)[5:]]), (2, [b"", bytearray(b"small")])])
+    assert isinstance(batch, Scattered)
+    await carrier.write(batch)
+    heard = [(number, bytes(entry)) for number, entry, _ in codec.split(await carrier.read())]
+    assert heard == [(1, b"head" + BIG[5:]), (2, b"small")]
     carrier.cut()
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier, Opened
+from dwd.net.rpc.exchange.core.batches import Scattered
 
 Serve = Callable[[Carrier[Any]], Awaitable[None]]
 ROOM = 4
@@ -71,7 +72,7 @@ class MemoryEnd:
         return await self._reads.get()
 
     async def write(self, message: Any) -> None:
-        await self._writes.put(message)
+        await self._writes.put(bytes(message) if isinstance(message, Scattered) else message)
 
     async def finish(self) -> None:
         await self._writes.finish()

@@ -14,6 +14,7 @@ from dwd.net.rpc.bulk.listener import BulkListener
 from dwd.net.rpc.bulk.tickets import PART
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.server import RpcServer
+from dwd.runtime.files import Buffer
 
 Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
@@ -38,4 +39,4 @@ class FragmentServer(FragmentHandler):
         server.add_generic(wire.SERVICE, methods)
 
     async def _exchange(self, _: object, context: Context) -> None:
-        await self.serve(GrpcServed(context))
+        await self.serve(GrpcServed[Buffer](context))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Unavailable
+from dwd.net.rpc.exchange.core.batches import Scattered, pieces_of
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
 
@@ -25,8 +26,11 @@ class Checksummed:
             raise Unavailable("bulk.checksum", "a message was corrupted in transit", hint="check the network")
         return message
 
-    async def write(self, message: Buffer) -> None:
-        await self._inner.write(message, prefix=crc32c(message).to_bytes(_CRC_BYTES))
+    async def write(self, message: Buffer | Scattered) -> None:
+        crc = 0
+        for piece in pieces_of(message):
+            crc = crc32c(piece, crc)
+        await self._inner.write(message, prefix=crc.to_bytes(_CRC_BYTES))
 
     async def finish(self) -> None:
         await self._inner.finish()

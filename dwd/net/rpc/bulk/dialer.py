@@ -19,6 +19,7 @@ from dwd.net.rpc.bulk import handshake
 from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, lanes_max
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.core.batches import Scattered
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
@@ -82,7 +83,7 @@ class BulkDialer:
         if retire is not None and self._mode is not BulkMode.OFF:
             ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
         _OPENED.add(1, way="grpc")
-        return GrpcStream(call)
+        return GrpcStream[Buffer](call)
 
     def _call(self, node: NodeId, method: str, part: int = 0) -> Any:
         """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
@@ -167,7 +168,7 @@ class LazyStream:
     async def read(self) -> Buffer | None:
         return await (self._inner or await self._connected()).read()
 
-    async def write(self, message: Buffer) -> None:
+    async def write(self, message: Buffer | Scattered) -> None:
         await (self._inner or await self._connected()).write(message)
 
     async def finish(self) -> None:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol, TypeVar
 
+from dwd.net.rpc.exchange.core.batches import Scattered
+
 Message = TypeVar("Message")
 Out_contra = TypeVar("Out_contra", contravariant=True)
 In_co = TypeVar("In_co", covariant=True)
@@ -23,7 +25,7 @@ class Carrier(Protocol[Message]):
         """
         ...
 
-    async def write(self, message: Message) -> None:
+    async def write(self, message: Message | Scattered) -> None:
         """Return when the carrier takes the next message: a peer that does not read holds this up. Raises Unavailable:
         the stream is over, and nobody knows whether the message arrived.
         """
@@ -45,7 +47,7 @@ class Opened(Carrier[Message], Protocol[Message]):
 class Codec(Protocol[Out_contra, In_co, Message]):
     """The form of messages: many entries in one, each with its correlation."""
 
-    def join(self, entries: Sequence[tuple[int, Out_contra]]) -> Message: ...
+    def join(self, entries: Sequence[tuple[int, Out_contra]]) -> Message | Scattered: ...
 
     def split(self, message: Message) -> Sequence[tuple[int, In_co, int]]:
         """Return (correlation, entry, bytes) of all entries; none where one is cut short. Raises Corrupt."""

@@ -17,6 +17,7 @@ import grpc
 from dwd.base.errors import DwError, Unavailable
 from dwd.net.rpc.errors import translate
 from dwd.net.rpc.exchange.carrier import Message
+from dwd.net.rpc.exchange.core.batches import Scattered
 
 if TYPE_CHECKING:  # generic in the stubs only
     StreamStream = grpc.aio.StreamStreamCall[Any, Any]
@@ -41,12 +42,12 @@ class _Outgoing(Generic[Message]):
             self.cut()
             raise
 
-    async def write(self, message: Message) -> None:
+    async def write(self, message: Message | Scattered) -> None:
         try:
             if self._has_written:
-                await self._call.write(message)
+                await self._call.write(_joined(message))
             else:
-                await self._connecting(self._call.write(message), None)
+                await self._connecting(self._call.write(_joined(message)), None)
                 self._has_written = True
         except _ENDS as error:
             raise _unwritten(error) from error
@@ -110,11 +111,15 @@ class GrpcServed(Generic[Message]):
             raise _ended(error) from error
         return None if message is grpc.aio.EOF else message
 
-    async def write(self, message: Message) -> None:
+    async def write(self, message: Message | Scattered) -> None:
         try:
-            await self._context.write(message)
+            await self._context.write(_joined(message))
         except _ENDS as error:
             raise _unwritten(error) from error
+
+
+def _joined(message: Message | Scattered) -> Message | bytes:
+    return bytes(message) if isinstance(message, Scattered) else message
 
 
 async def _translated(step: Awaitable[Any]) -> Any:

@@ -17,6 +17,7 @@ from typing import cast
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import KIB
+from dwd.net.rpc.exchange.core.batches import Scattered, pieces_of, size_of
 from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
 
@@ -68,9 +69,10 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._unread_bytes -= _LENGTH.size + len(message)
         return message
 
-    async def write(self, message: Buffer, *, prefix: bytes = b"") -> None:
+    async def write(self, message: Buffer | Scattered, *, prefix: bytes = b"") -> None:
         """Send `prefix` and `message` as one message, without a copy."""
-        await self._send((_LENGTH.pack(len(prefix) + len(message)) + prefix, message))
+        pieces = pieces_of(message)
+        await self._send((_LENGTH.pack(len(prefix) + size_of(pieces)) + prefix, *pieces))
 
     async def finish(self) -> None:
         await self._send((_LENGTH.pack(_END),))

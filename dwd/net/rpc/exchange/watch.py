@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from dwd.base.errors import Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier, Message
+from dwd.net.rpc.exchange.core.batches import Scattered
 
 
 class StallWatch:
@@ -18,7 +19,7 @@ class StallWatch:
         self._since: float | None = None
         self._timer: asyncio.TimerHandle | None = None
 
-    async def write(self, carrier: Carrier[Message], message: Message) -> None:
+    async def write(self, carrier: Carrier[Message], message: Message | Scattered) -> None:
         """Write as the carrier does, watched."""
         self._since = self._loop.time()
         if self._timer is None:

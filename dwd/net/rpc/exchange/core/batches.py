@@ -2,7 +2,7 @@
 
     batch     entries { [length u32][correlation u64][entry of that length] }, big-endian
 
-Entries are opaque here. They are passed in pieces, so a payload is copied only once, into the message.
+Entries are opaque here. They are passed in pieces, which a socket sends without a copy if they are large.
 """
 
 from __future__ import annotations
@@ -11,27 +11,48 @@ import struct
 from collections.abc import Sequence
 
 from dwd.base.errors import Corrupt
+from dwd.base.frozen import frozen
+from dwd.base.units import KIB
 from dwd.runtime.files import Buffer
 
 _ENTRY = struct.Struct(">IQ")
 ENTRY_HEAD_BYTES = _ENTRY.size
 
+SCATTERED_BYTES_MIN = 512 * KIB
+"""From this mean size of an entry, copying costs more than sending each piece by itself."""
+
 Pieces = Sequence[Buffer]
+
+
+@frozen(kw_only=False)
+class Scattered:
+    """One message in pieces. Hazard: they must not change afterwards, for a socket may send them much later."""
+
+    pieces: Pieces
+
+    def __bytes__(self) -> bytes:
+        return b"".join(self.pieces)
 
 
 def size_of(entry: Pieces) -> int:
     return sum(map(len, entry))
 
 
+def pieces_of(message: Buffer | Scattered) -> Pieces:
+    return message.pieces if isinstance(message, Scattered) else (message,)
+
+
 class BatchCodec:
     """A `Codec` whose messages are bytes, going out as pieces and coming in as views of the message."""
 
-    def join(self, entries: Sequence[tuple[int, Pieces]]) -> bytes:
+    def join(self, entries: Sequence[tuple[int, Pieces]]) -> bytes | Scattered:
         pieces: list[Buffer] = []
+        total = 0
         for correlation, entry in entries:
-            pieces.append(_ENTRY.pack(sum(map(len, entry)), correlation))
+            total += (size := size_of(entry))
+            pieces.append(_ENTRY.pack(size, correlation))
             pieces.extend(entry)
-        return b"".join(pieces)
+        return Scattered(pieces) if total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)
 
     def split(self, message: Buffer) -> list[tuple[int, memoryview, int]]:
         view, at = memoryview(message), 0
