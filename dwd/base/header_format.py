@@ -40,6 +40,11 @@ def trace_of_tag(key: str, value: str) -> bytes:
     return _json({key: value})[1:-1]
 
 
+def trace_of_origin(version: str) -> bytes:
+    """Returns bytes that the headers of an imported version hold, followed by its stamp. No user's text has them."""
+    return _json({"origin": [version, 0]})[1:-3]
+
+
 def split_headers(encoded: bytes) -> HeaderParts:
     """Raises VersionRefused (a later format), Corrupt."""
     if not encoded:

@@ -88,3 +88,15 @@ class Lock:
 
 
 UNLOCKED = Lock()
+
+
+@frozen
+class Origin:
+    """The identity that an imported version had on its server. It holds only for the row with this stamp.
+
+    `etag` is kept for the null version, whose ID does not tell one write from another.
+    """
+
+    version: str
+    stamp: Stamp
+    etag: str = ""

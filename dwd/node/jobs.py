@@ -28,6 +28,7 @@ from dwd.meta.jobs.kinds import JobKind
 from dwd.node.identity.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.node.identity.keyring_job import RotateKind
 from dwd.objects.bulk_delete.job import emptying_kinds
+from dwd.objects.context import Context
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.copy_job import CopyKind
 from dwd.objects.transfer.import_job import ImportKind
@@ -45,7 +46,9 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         context.survival.assessor.survey,
     )
     recount = Recount(topology=topology, fragments=context.get(FragmentRouter), clock=clock)
-    places = BucketOpener(objects=context.objects, remotes=context.get(Remotes), clock=clock)
+    places = BucketOpener(
+        objects=context.objects, remotes=context.get(Remotes), clock=clock, context=context.get(Context)
+    )
     nodes = Nodes(meta, GrpcCertificates(context.channels), clock)
     return (
         VerifyKind(meta=meta, recount=recount, found=store.reports, clock=clock),

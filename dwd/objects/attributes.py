@@ -10,7 +10,7 @@ from dwd.objects.consistency import look
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.values import Attributes, Caller, PartFacts
-from dwd.objects.versions import wanted_version
+from dwd.objects.version_ids import wanted_version
 
 
 async def attributes(
@@ -27,7 +27,8 @@ async def attributes(
 ) -> Attributes:
     """Raises as `dwd.objects.read.head` does. The caller must be allowed to read the object and its attributes."""
     at = await visit(context, caller, bucket, deadline=deadline)
-    query = GetObjectParts(bucket=bucket, key=key, version=wanted_version(at.row, version), after=after, limit=limit)
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    query = GetObjectParts(bucket=bucket, key=key, version=name, after=after, limit=limit)
     answer = await look(context, at, key, query.version, query, deadline=deadline)
     looked = ObjectAnswer(object=answer.object)
     found = at.found(Action.GET_OBJECT, key, looked, version=version)

@@ -15,7 +15,7 @@ from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.notifications import KIND, OUTBOX_VERSION, RequestOrigin
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
-from dwd.base.versions import Lock
+from dwd.base.versions import LATEST, UNLOCKED, Lock
 from dwd.base.work import Item, collect
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy
@@ -42,7 +42,7 @@ from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
 from dwd.objects.class_retention import retained, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.content_validator import ContentValidator
-from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more
+from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more, origin_of
 from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import decode_rule, lock_of
 from dwd.objects.memory_budgets import MemoryBudgets
@@ -219,12 +219,15 @@ def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
 
 
 def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders) -> Lock:
-    """The lock of a version that is written now. Raises InvalidArgument objects.bucket_without_lock."""
+    """The lock of a version that is written now. An imported one gets no default retention.
+
+    Raises InvalidArgument objects.bucket_without_lock.
+    """
     rule = decode_rule(row.object_lock)
     if rule is None and headers.lock is not None:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     now, keeping = context.clock.unix_ms(), retention_classes(context.meta.view, row)
-    lock = lock_of(rule, headers.lock, now)
+    lock = lock_of(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
     return retained(lock, keeping.kept_until(keeping.of(key, headers.tags), now)) if keeping.retentions else lock
 
 
@@ -255,10 +258,16 @@ def object_info(
         checksum=parse_checksum(row.checksum),
         part_count=row.part_count,
         encryption=object_encryption(row.sealing),
-        version=version_name(row.version),
+        version=version_id(row),
         lock=row.lock,
         replication=replication,
     )
+
+
+def version_id(row: ObjectRow) -> str:
+    """Returns the ID that clients see."""
+    origin = origin_of(row.headers, row.modified) if row.version > LATEST else None
+    return version_name(row.version) if origin is None else origin.version
 
 
 async def converted(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
@@ -286,7 +295,7 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
     if found.marker:
         code = "objects.is_delete_marker" if version else "objects.no_such_key"
         message = "The specified method is not allowed against a delete marker." if version else "no such key"
-        raise NotFound(code, message, key=key, marker=True, version=version_name(found.version))
+        raise NotFound(code, message, key=key, marker=True, version=version_id(found))
     return found
 
 

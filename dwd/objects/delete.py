@@ -15,7 +15,8 @@ from dwd.objects.core.names import NULL, version_name
 from dwd.objects.idempotency import first_receipt, once_for
 from dwd.objects.put import shard_precondition
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting
-from dwd.objects.versions import delete_version, wanted_version
+from dwd.objects.version_ids import latest_version, wanted_version
+from dwd.objects.versions import delete_version
 
 TRIES = 5
 """Looks at an object that others keep changing."""
@@ -61,7 +62,7 @@ async def _is_marked(context: Context, row: BucketRow, key: str, *, deadline: fl
     """Whether a delete marker is all that is to be seen."""
     if row.versioning is Versioning.OFF:
         return False
-    query = HeadObject(bucket=row.name, key=key, version=wanted_version(row, ""))
+    query = HeadObject(bucket=row.name, key=key, version=latest_version(row))
     found = (await context.meta.read(query, deadline=deadline)).object
     return found is not None and found.marker
 
@@ -84,10 +85,11 @@ async def delete_seen(
     at.require(Action.DELETE_OBJECT, key, version=version)
     if version == NULL and at.row.versioning is not Versioning.OFF:
         raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not supported")
-    majority = await begin_write(context, caller, at.row, key, wanted_version(at.row, version), deadline=deadline)
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
     for _ in range(TRIES):
         await settle(context, at.row, key, deadline=deadline)
-        query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
+        query = HeadObject(bucket=bucket, key=key, version=name)
         found = (await context.meta.read(query, deadline=deadline)).object
         if found is None:
             await end_write(majority, query.version)

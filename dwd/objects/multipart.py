@@ -128,6 +128,7 @@ async def put_part(
     objects.part_encryption; as Unsealer does where the customer's key is wanted; as `Quotas.admit_part` does.
     """
     row, begun = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
+    await context.keys.load(object_encryption(begun.sealing).named_key)
     unsealer = Unsealer(context.keys, row, key, begun.sealing, b"" if encryption is None else encryption.customer_key)
     sealed_as = _part_encryption(begun, encryption)
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
@@ -205,6 +206,7 @@ async def complete_upload(
     *,
     claim: Claim = NO_CLAIM,
     precondition: Precondition = NO_CONDITION,
+    imported: commands.Imported | None = None,
     deadline: float,
 ) -> ObjectInfo:
     """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order, objects.part_too_small, and where the
@@ -221,9 +223,8 @@ async def complete_upload(
         check_customer_key(context.keys, row, key, begun.sealing, claim.customer_key)
     parts, claim = without_unstorable(context, parts, claim)
     made = await in_turns(complete(upload, parts, stored, claim))
-    chosen = [stored[one.number] for one in made.chosen]
+    chosen, headers = [stored[one.number] for one in made.chosen], decode_headers(begun.headers)
     await _check_content(context, row, begun, chosen, claim.customer_key, deadline=deadline)
-    condition, headers = shard_precondition(precondition), decode_headers(begun.headers)
     receipt = await propose(
         context,
         row,
@@ -235,9 +236,10 @@ async def complete_upload(
             parts=made.chosen,
             etag=made.etag,
             checksum=checksum_text(made.checksum),
-            precondition=condition,
+            precondition=shard_precondition(precondition),
             versioning=now.versioning,
             lock=lock_for(context, now, key, headers),
+            imported=imported,
         ),
         deadline=deadline,
     )

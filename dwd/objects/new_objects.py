@@ -52,6 +52,8 @@ async def admit(
         at.require(Action.PUT_OBJECT_ACL, key)
     if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:
         kms = _admit_encryption(context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions())
+        if (encryption or bucket_encryption(at.row)).mode is EncryptionMode.NAMED_KEY:
+            await context.keys.load((encryption and encryption.named_key) or at.row.at_rest.named_key)
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
     if at.rules is None and wish is None:
         return replace(headers, access="") if headers.access else headers

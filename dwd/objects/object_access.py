@@ -25,14 +25,16 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.grantees import list_wanted
 from dwd.objects.new_objects import access_of, gives_it_away
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.objects.versions import describe, wanted_version
+from dwd.objects.version_ids import latest_version, wanted_version
+from dwd.objects.versions import describe
 
 
 async def acl(
     context: Context, caller: Caller, bucket: str, key: str, *, version: str = "", deadline: float
 ) -> OwnedAcl:
     at = await visit(context, caller, bucket, deadline=deadline)
-    query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    query = HeadObject(bucket=bucket, key=key, version=name)
     answer = await look(context, at, key, query.version, query, deadline=deadline)
     found = at.found(Action.GET_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.of(at.row)
@@ -45,7 +47,8 @@ async def set_acl(
     context: Context, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
 ) -> None:
     at = await visit(context, caller, bucket, deadline=deadline)
-    query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    query = HeadObject(bucket=bucket, key=key, version=name)
     answer = await look(context, at, key, query.version, query, deadline=deadline)
     found = at.found(Action.PUT_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.of(at.row)
@@ -85,7 +88,7 @@ async def explain(
     at = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
     if not action.on_objects:
         return at.decide(action, None, said=said)
-    query = HeadObject(bucket=bucket, key=key, version=wanted_version(row, ""))
+    query = HeadObject(bucket=bucket, key=key, version=latest_version(row))
     found = (await context.meta.read(query, deadline=deadline)).object
     headers = None if found is None or found.marker else decode_headers(found.headers)
     return at.decide(action, key, headers, said=said)

@@ -39,6 +39,7 @@ async def put(
     encryption: Encryption | None = None,
     idempotency_key: str = "",
     acl: AclSpec | None = None,
+    imported: commands.Imported | None = None,
     deadline: float,
 ) -> ObjectInfo:
     """Raises InvalidArgument for a key S3 does not allow, and as the port says."""
@@ -71,6 +72,7 @@ async def put(
             precondition=shard_precondition(precondition),
             sealing=sealing,
             storage_class=headers.storage_class,
+            imported=imported,
         )
 
     told = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)

@@ -29,7 +29,7 @@ from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.access.actions import Action
-from dwd.objects.at_rest import Unsealer, check_customer_key
+from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import look
 from dwd.objects.context import Context, object_info
@@ -40,7 +40,7 @@ from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_through import RemoteAnswer
 from dwd.objects.replication import status_of
 from dwd.objects.values import Caller, Checksum, ObjectInfo, ReplicationStatus
-from dwd.objects.versions import wanted_version
+from dwd.objects.version_ids import wanted_version
 from dwd.runtime.budget import LEND_SECONDS, Lease
 from dwd.runtime.files import Buffer
 
@@ -70,7 +70,8 @@ async def head(
     for its tags or lock. Raises as `Visit.found` does, and then as Unsealer does.
     """
     at = await visit(context, caller, bucket, deadline=deadline)
-    query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    query = HeadObject(bucket=bucket, key=key, version=name)
     answer = await look(context, at, key, query.version, query, deadline=deadline)
     found = at.found(action, key, answer, version=version)
     if action is Action.GET_OBJECT and (customer_key or found.sealing):
@@ -95,7 +96,7 @@ async def open_object(
     objects.no_such_part; as Unsealer does.
     """
     at = await visit(context, caller, bucket, source=copied, deadline=deadline)
-    asked = wanted_version(at.row, version)
+    asked = await wanted_version(context, at.row, key, version, deadline=deadline)
     part: PartBounds | None = None
     if part_number is not None:
         bounds = GetPartBounds(bucket=bucket, key=key, number=part_number, version=asked)
@@ -114,6 +115,8 @@ async def open_object(
     found = at.found(Action.GET_OBJECT, key, answer, version=version)
     if part_number is not None and part is None:
         raise InvalidArgument("objects.no_such_part", f"{bucket}/{key} has no part {part_number}")
+    if found.sealing:
+        await context.keys.load(object_encryption(found.sealing).named_key)
     unsealer = Unsealer(context.keys, at.row, key, found.sealing, customer_key)
     status = await status_of(context, found, deadline=deadline)
     if part is None:

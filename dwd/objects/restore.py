@@ -19,7 +19,8 @@ from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
-from dwd.objects.versions import DESCRIBE_TRIES, wanted_version
+from dwd.objects.version_ids import wanted_version
+from dwd.objects.versions import DESCRIBE_TRIES
 
 
 async def restore(
@@ -31,7 +32,8 @@ async def restore(
     await settle(context, at.row, key, deadline=deadline)
     until = min(REAL_DAYS.due_ms(context.clock.unix_ms(), days), LATEST_MS)
     for _ in range(DESCRIBE_TRIES):
-        query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
+        name = await wanted_version(context, at.row, key, version, deadline=deadline)
+        query = HeadObject(bucket=bucket, key=key, version=name)
         answer = await context.meta.read(query, deadline=deadline)
         found = at.found(Action.RESTORE_OBJECT, key, answer, version=version)
         said = decode_headers(found.headers)

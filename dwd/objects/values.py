@@ -9,7 +9,7 @@ from enum import Enum
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
-from dwd.base.versions import UNLOCKED, Lock, Versioning
+from dwd.base.versions import UNLOCKED, Lock, Origin, Versioning
 from dwd.objects.access.facts import NO_FACTS, RequestFacts
 from dwd.objects.access.rights import Rights
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
@@ -117,6 +117,7 @@ class ObjectHeaders:
     restored_until_ms: int = 0
     """Until when an archived object has a copy on this cluster; 0: it has none, or needs none."""
     kms: KmsOptions | None = None
+    origin: Origin | None = None
 
 
 def as_copied(source: ObjectHeaders) -> ObjectHeaders:
@@ -124,7 +125,9 @@ def as_copied(source: ObjectHeaders) -> ObjectHeaders:
     is.
     """
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
-    return replace(source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None)
+    return replace(
+        source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None, origin=None
+    )
 
 
 @frozen

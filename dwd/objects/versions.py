@@ -9,7 +9,7 @@ from functools import partial
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
+from dwd.base.versions import Lock
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
@@ -36,29 +36,24 @@ from dwd.objects.consistency import (
 )
 from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
-from dwd.objects.core.names import parse_version, version_name
+from dwd.objects.core.names import version_name
 from dwd.objects.values import Caller, Deletion, ObjectHeaders, ObjectInfo, VersionInfo, VersionPage, VersionRequest
+from dwd.objects.version_ids import wanted_version
 
 DESCRIBE_TRIES = 5
-
-
-def wanted_version(row: BucketRow, name: str) -> int:
-    """What to ask a shard for. Raises InvalidArgument objects.invalid_version."""
-    if name:
-        return parse_version(name)
-    return CURRENT if row.versioning is Versioning.OFF else LATEST
 
 
 async def list_versions(context: Context, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
     """One page, at most LIST_PAGE_MAX items."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
     away = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
+    after = request.after_version
     query = ListVersions(
         bucket=request.bucket,
         prefix=request.prefix,
         delimiter=request.delimiter,
         after_key=request.after_key,
-        after_version=parse_version(request.after_version) if request.after_version else 0,
+        after_version=await wanted_version(context, row, request.after_key, after, deadline=deadline) if after else 0,
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_versions(query, deadline=deadline)
@@ -86,7 +81,7 @@ async def delete_version(
     at.require(Action.DELETE_OBJECT, key, version=version)
     if bypass:
         at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
-    name = parse_version(version)
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
 
     async def present() -> ObjectRow | None:
@@ -135,7 +130,7 @@ async def describe(
 ) -> ObjectInfo:
     """Raises as `dwd.objects.read.head` does."""
     at = await visit(context, caller, bucket, deadline=deadline)
-    name = wanted_version(at.row, version)
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
     try:
         majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
@@ -203,7 +198,7 @@ async def lock_version(
         at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     if not at.row.object_lock:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    name = wanted_version(at.row, version)
+    name = await wanted_version(context, at.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
     command = LockVersion(
         bucket=bucket, key=key, bucket_epoch=at.row.epoch, version=name, retention=retention, hold=hold, bypass=bypass

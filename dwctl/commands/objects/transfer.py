@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 SCHEME = "s3://"
 RemoteOption = Annotated[str, typer.Option(help="The remote's name, as set with `dwctl remote add`.")]
+VersionsFlag = Annotated[
+    bool, typer.Option("--versions", help="Copy every version and delete marker, with its ID, time, tags and lock.")
+]
 RateOption = Annotated[str, typer.Option(help="Maximum bytes per second, such as 50MiB.")]
 
 
@@ -33,6 +36,10 @@ def import_(
         bool, typer.Option("--replace-all", help="Also replace local objects that are newer than the source.")
     ] = False,
     rate: RateOption = "",
+    versions: VersionsFlag = False,
+    delete: Annotated[
+        bool, typer.Option("--delete", help="With --versions, delete imported versions that the source no longer has.")
+    ] = False,
 ) -> None:
     """Import a bucket from another S3 server, and verify the copy.
 
@@ -41,6 +48,7 @@ def import_(
     there, prefix = parse_url(source)
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
+    arguments |= {"versions": "yes" if versions else "", "delete": "yes" if delete else ""}
     run_job(client, sink, "bucket.import", given(**arguments), flags)
 
 
@@ -62,6 +70,7 @@ def mirror(
     rate: RateOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
+    versions: VersionsFlag = False,
 ) -> None:
     """Continuously mirror a bucket to or from another S3 server.
 
@@ -75,6 +84,7 @@ def mirror(
     arguments = {"remote": remote, "there": there, "prefix": prefix, "here": source if outward else target}
     arguments |= {"rate": rate, "every": str(parse_duration(every))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
+    arguments |= {"versions": "yes" if versions else ""}
     run_job(client, sink, "bucket.mirror", given(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
 
 

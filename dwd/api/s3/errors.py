@@ -46,6 +46,7 @@ BY_CODE = {
     "geo.maybe_deleted": S3Error("InvalidBucketState", 409),
     "geo.level_not_offered": S3Error("NotImplemented", 501),
     "geo.no_federation": S3Error("NotImplemented", 501),
+    "objects.kms_unavailable": S3Error("ServiceUnavailable", 503),
     "geo.not_here_yet": S3Error("ServiceUnavailable", 503),
     "restore.locks_unknown": S3Error("ServiceUnavailable", 503),
     "backup.deleted_keys": S3Error("ServiceUnavailable", 503),

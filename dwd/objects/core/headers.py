@@ -1,15 +1,15 @@
 """Object headers as the bytes that metadata keeps (`dwd.base.header_format`).
 
-`more` has what is not at its default: tags, class, access, restored, lock as [mode, until, hold], and kms as [context,
-bucket key]. For an upload it also names the initiator, where that is not the owner; the object that it becomes keeps
-the name, which means nothing there.
+`more` has what is not at its default: tags, class, access, restored, lock as [mode, until, hold], kms as [context,
+bucket key], and origin as [version, stamp, etag]. For an upload it also names the initiator, where that is not the
+owner; the object that it becomes keeps the name, which means nothing there.
 """
 
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.header_format import FORMAT_WITH_MORE, HeaderParts, damaged_headers, join_headers, split_headers
-from dwd.base.versions import Lock, LockMode
+from dwd.base.versions import Lock, LockMode, Origin
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.values import ObjectHeaders
 
@@ -48,6 +48,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
     try:
         mode, until, hold = more.get("lock", (0, 0, False))
         context, bucket_key = more.get("kms", ("", False))
+        version, stamp, etag = more.get("origin", ("", 0, ""))
         return ObjectHeaders(
             content_type=content_type,
             system=system,
@@ -58,6 +59,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
             lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=hold) if "lock" in more else None,
             restored_until_ms=int(more.get("restored", 0)),
             kms=KmsOptions(context=context, bucket_key=bucket_key) if "kms" in more else None,
+            origin=Origin(version=version, stamp=stamp, etag=etag) if version else None,
         )
     except (ValueError, TypeError) as error:
         raise damaged_headers() from error
@@ -71,6 +73,12 @@ def initiator_of(encoded: bytes) -> str:
 def decode_more(encoded: bytes) -> ObjectHeaders:
     """For those who want tags, class, access or lock alone: most objects have none of them, and cost nothing then."""
     return decode_headers(encoded) if encoded[:1] == FORMAT_WITH_MORE else DEFAULT
+
+
+def origin_of(encoded: bytes, stamp: int) -> Origin | None:
+    """Returns the origin of the version with this stamp. A copy may share the headers, but not the identity."""
+    origin = decode_more(encoded).origin if b'"origin":[' in encoded else None
+    return origin if origin is not None and origin.stamp == stamp else None
 
 
 def needs_version(headers: ObjectHeaders, initiator: str = "") -> bool:
@@ -90,4 +98,6 @@ def _more(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
     }
     if headers.kms is not None:
         more["kms"] = [headers.kms.context, headers.kms.bucket_key]
+    if headers.origin is not None:
+        more["origin"] = [headers.origin.version, headers.origin.stamp, headers.origin.etag]
     return {name: value for name, value in more.items() if value}

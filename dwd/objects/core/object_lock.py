@@ -26,6 +26,10 @@ class LockRule:
     unit: str = "days"
     """Either "days" or "years". A year has 365 days."""
 
+    @property
+    def days(self) -> int:
+        return self.count * _DAYS[self.unit]
+
 
 def encode_rule(rule: LockRule) -> bytes:
     if rule.mode is LockMode.NONE:
@@ -53,4 +57,4 @@ def lock_of(rule: LockRule | None, wanted: Lock | None, now_ms: int) -> Lock:
     hold = wanted is not None and wanted.hold
     if rule is None or rule.mode is LockMode.NONE:
         return Lock(hold=hold) if hold else UNLOCKED
-    return Lock(mode=rule.mode, until_unix_ms=now_ms + rule.count * _DAYS[rule.unit] * DAY_MS, hold=hold)
+    return Lock(mode=rule.mode, until_unix_ms=now_ms + rule.days * DAY_MS, hold=hold)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from copy import copy
 from dataclasses import replace
 
 import aiohttp
@@ -59,13 +60,19 @@ class HttpBucket:
     ) -> None:
         """Without a `store` the server is not probed, and only its refusals show what it lacks."""
         self.name = name
-        self._executor = RequestExecutor(server, credentials, place, name)
+        self.executor = RequestExecutor(server, credentials, place, name)
         self._clock = server.clock
         self._phase_seconds = server.phase_seconds
         self._store = store
         self._refused: set[Feature] = set()
         self._probe_refused = False
-        self.insist = self._executor.insist
+        self.insist = self.executor.insist
+
+    def of_version(self, version: str) -> HttpBucket:
+        """Returns a view for reading, in which every request for an object names that version."""
+        view = copy(self)
+        view.executor = self.executor.of_version(version)
+        return view
 
     async def features(self, folder: str) -> Features:
         """Returns what the server supports. If that is not known yet, a probe writes below `folder`."""
@@ -73,7 +80,7 @@ class HttpBucket:
             return ASSUMED - self._refused
         async with self._store.lock:
             if (found := self._store.load()) is None:
-                found = await probe(self._executor, folder)
+                found = await probe(self.executor, folder)
                 await self._store.save(found)
         return found - self._refused
 
@@ -82,7 +89,7 @@ class HttpBucket:
         position = [("start-after", after)] if after else []
         keys, positions = LoopGuard(after), LoopGuard(position)
         while True:
-            answer = await self._executor.ask(Request(method="GET", query=(*asked, *position)))
+            answer = await self.executor.ask(Request(method="GET", query=(*asked, *position)))
             listing = await in_turns(answers.read_listing(answer.document))
             if not all(one.key.startswith(prefix) for one in listing.objects):
                 raise answers.malformed("a listing contains keys that were not requested")
@@ -112,7 +119,7 @@ class HttpBucket:
     ) -> tuple[list[answers.ListedVersion], tuple[tuple[str, str], ...]]:
         """Returns a page of versions and the position of the next, which is empty at the end."""
         query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)), *position)
-        answer = await self._executor.ask(Request(method="GET", query=query))
+        answer = await self.executor.ask(Request(method="GET", query=query))
         versions, following = await in_turns(answers.read_versions(answer.document))
         if following and following == position:
             raise answers.malformed("a truncated listing has no continuation marker")
@@ -136,7 +143,7 @@ class HttpBucket:
         # To HEAD, SeaweedFS 4.18 gives the length of the whole object.
         request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_only(etag))
         try:
-            response = await self._executor.open(request)
+            response = await self.executor.open(request)
         except DwError as error:
             if error.code not in {"remote.refused", "remote.not_offered", "remote.changed"}:
                 raise
@@ -162,7 +169,7 @@ class HttpBucket:
 
         span = wanted or ByteRange(start=0, end=info.size)
         return HttpReader(
-            info, span, response, reopen=reopen, pause=self._executor.pause, phase_seconds=self._phase_seconds
+            info, span, response, reopen=reopen, pause=self.executor.pause, phase_seconds=self._phase_seconds
         )
 
     async def put(
@@ -173,7 +180,7 @@ class HttpBucket:
             return await self._send(Request(method="PUT", key=key, headers=said, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        answer = await self._executor.ask(_with_document("POST", "", "delete", answers.deletion(objects)))
+        answer = await self.executor.ask(_with_document("POST", "", "delete", answers.deletion(objects)))
         left = await in_turns(answers.read_deletion(answer.document))
         if not {one.key for one in left} <= {one.key for one in objects}:
             raise answers.malformed("an error refers to an object that was not in the delete request")
@@ -181,7 +188,7 @@ class HttpBucket:
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         request = Request(method="POST", key=key, query=(("uploads", ""),), headers=headers_of(headers))
-        answer = await self._executor.ask(request)
+        answer = await self.executor.ask(request)
         document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
         return await in_turns(document)
 
@@ -195,7 +202,7 @@ class HttpBucket:
         after, more = 0, True
         while more:
             query = (("uploadId", upload), ("part-number-marker", str(after)))
-            answer = await self._executor.ask(Request(method="GET", key=key, query=query))
+            answer = await self.executor.ask(Request(method="GET", key=key, query=query))
             page, following = await in_turns(answers.read_parts(answer.document))
             if not all(after < part.number <= PARTS_MAX for part in page):
                 raise answers.malformed("a listing contains parts that were not requested")
@@ -217,7 +224,7 @@ class HttpBucket:
         try:
             # A server that checks the conditions of PUT may still ignore them here.
             async with self._conditional(key, precondition, check_first=True) as conditions:
-                answer = await self._executor.ask(replace(request, headers={**request.headers, **conditions}))
+                answer = await self.executor.ask(replace(request, headers={**request.headers, **conditions}))
         except (NotFound, Conflict):
             # An earlier try may have completed it, and its answer was lost.
             found, expected = await self.find(key), composite_etag([part.etag for part in parts])
@@ -236,14 +243,14 @@ class HttpBucket:
         if found is None or found.etag != etag or found.headers.tags:
             return
         try:
-            _ = await self._executor.command(_with_document("PUT", key, "tagging", answers.tagging(tags)))
+            _ = await self.executor.command(_with_document("PUT", key, "tagging", answers.tagging(tags)))
         except DwError as error:
             if error.code != "remote.not_offered":
                 raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
-            _ = await self._executor.command(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
+            _ = await self.executor.command(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
         except NotFound as error:
             if error.code != "remote.no_such_upload":
                 raise
@@ -251,7 +258,7 @@ class HttpBucket:
     async def has_object_lock(self) -> bool:
         """Returns whether objects in this bucket can be given a retention."""
         try:
-            answer = await self._executor.ask(Request(method="GET", query=(("object-lock", ""),)))
+            answer = await self.executor.ask(Request(method="GET", query=(("object-lock", ""),)))
         except DwError as error:
             if error.code != "remote.no_object_lock" and not is_unsupported(error):
                 raise
@@ -265,17 +272,17 @@ class HttpBucket:
         which = (("versionId", version),) if version else ()
         request = _with_document("PUT", key, "retention", answers.retention(until_unix_ms))
         try:
-            _ = await self._executor.command(replace(request, query=(*request.query, *which)))
+            _ = await self.executor.command(replace(request, query=(*request.query, *which)))
         except DwError as error:
             if error.retryable or isinstance(error, NotFound):
                 raise
-            head = await self._executor.ask(Request(method="HEAD", key=key, query=which))
+            head = await self.executor.ask(Request(method="HEAD", key=key, query=which))
             if (parse_iso_date(head.headers.get("x-amz-object-lock-retain-until-date", "")) or 0) < until_unix_ms:
                 raise
 
     async def set_legal_hold(self, key: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the current version."""
-        _ = await self._executor.command(_with_document("PUT", key, "legal-hold", answers.legal_hold(held=held)))
+        _ = await self.executor.command(_with_document("PUT", key, "legal-hold", answers.legal_hold(held=held)))
 
     @asynccontextmanager
     async def _conditional(
@@ -321,7 +328,7 @@ class HttpBucket:
     async def _is_absent(self, key: str) -> bool:
         """Asks by GET, because a 404 to HEAD may as well mean a missing bucket, or come from a proxy."""
         try:
-            (await self._executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
+            (await self.executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
         except DwError as error:
             if error.code not in {"remote.no_such_key", "remote.no_such_range"}:
                 raise
@@ -330,18 +337,18 @@ class HttpBucket:
 
     async def _as_stored(self, request: Request) -> aiohttp.ClientResponse:
         """Opens an object. gzip is accepted only after the server unpacked it, since others would compress then."""
-        response = await self._executor.open(request)
+        response = await self.executor.open(request)
         headers = lower(response.headers)
         if not is_decompressed(headers) and size_of(headers) is not None:
             return response
         response.close()
-        return await self._executor.open(replace(request, accepts_gzip=True))
+        return await self.executor.open(replace(request, accepts_gzip=True))
 
     async def _with_tags(self, found: RemoteObject, headers: Mapping[str, str]) -> RemoteObject:
         """The head of an answer says only how many there are."""
         if not has_tags(headers):
             return found
-        answer = await self._executor.ask(Request(method="GET", key=found.key, query=(("tagging", ""),)))
+        answer = await self.executor.ask(Request(method="GET", key=found.key, query=(("tagging", ""),)))
         tags = await in_turns(answers.read_tags(answer.document))
         return replace(found, headers=replace(found.headers, tags=tags))
 
@@ -363,7 +370,7 @@ class HttpBucket:
         digest = base64.b64encode(await sent.digest()).decode()  # AWS requires it where objects are locked by default
         headers = {**request.headers, "content-length": str(sent.length), "content-md5": digest}
         try:
-            answer = await self._executor.send(replace(request, headers=headers), sent.chunks())
+            answer = await self.executor.send(replace(request, headers=headers), sent.chunks())
         except DwError as error:
             if sent.failure is not None:
                 raise sent.failure from error

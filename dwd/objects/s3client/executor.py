@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from copy import copy
+from dataclasses import replace
 from typing import TypeVar
 
 import aiohttp
@@ -62,6 +64,13 @@ class RequestExecutor:
         self._credentials = credentials
         self._place = place
         self._signer = Signer(bucket)
+        self.version = ""
+
+    def of_version(self, version: str) -> RequestExecutor:
+        """Returns an executor whose requests for objects name that version."""
+        other = copy(self)
+        other.version = version
+        return other
 
     async def ask(self, request: Request) -> Answer:
         """Returns the response, or raises the error that it contains."""
@@ -102,6 +111,8 @@ class RequestExecutor:
     async def _asked(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
         """Returns a successful response. Raises the error of any other."""
         detours = 0
+        if self.version and request.key:
+            request = replace(request, query=(*request.query, ("versionId", self.version)))
         while True:
             await self._server.await_throttle()
             keys = await self._credentials.keys()

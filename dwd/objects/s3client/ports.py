@@ -7,6 +7,7 @@ cluster's object API, which over an in-memory API also serves as the fake.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
+from dataclasses import field
 from typing import Protocol, runtime_checkable
 
 from dwd.base.frozen import frozen
@@ -30,6 +31,7 @@ class RemoteObject:
     checksum: Checksum | None = None
     etag_is_digest: bool = True
     """The MD5 of the bytes. Not so of objects made of parts, or encrypted with a key of their own."""
+    is_encrypted: bool = field(default=False, compare=False)
 
 
 @frozen

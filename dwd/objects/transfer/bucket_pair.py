@@ -7,14 +7,17 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB
+from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
+from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.own_bucket import TRANSFER, OwnBucket
+from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
@@ -56,10 +59,19 @@ def read_pair(kind: str, arguments: Mapping[str, str], more: frozenset[str] = fr
     )
 
 
+def read_flag(arguments: Mapping[str, str], name: str) -> bool:
+    """Raises InvalidArgument."""
+    if (word := arguments.get(name, "no")) not in {"yes", "no"}:
+        raise InvalidArgument("transfer.arguments", f"{name} must be yes or no")
+    return word == "yes"
+
+
 class BucketOpener:
     """Opens buckets of either side."""
 
-    def __init__(self, *, objects: Objects, remotes: Remotes, clock: Clock) -> None:
+    def __init__(self, *, objects: Objects, remotes: Remotes, clock: Clock, context: Context | None = None) -> None:
+        """`context` is needed to import versions."""
+        self._context = context
         self._objects = objects
         self._remotes = remotes
         self.clock = clock
@@ -78,6 +90,13 @@ class BucketOpener:
         _ = await self._objects.bucket(TRANSFER, bucket, deadline=deadline)
         whole = OwnBucket(self._objects, self.clock, bucket)
         return PrefixView(whole, root) if root else whole
+
+    async def versions(self, between: BucketPair) -> tuple[HttpVersions, OwnVersions]:
+        """Returns the source and the target of an import of versions."""
+        if self._context is None:
+            raise InvariantViolation("versions cannot be imported without the context of objects")
+        remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))
+        return remote, OwnVersions(self._context, self._objects, between.here)
 
     def rate(self, bytes_per_second: int) -> TokenBucket | None:
         if not bytes_per_second:

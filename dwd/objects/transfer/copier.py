@@ -13,16 +13,18 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, Corrupt, NotFound
 from dwd.base.units import GIB
 from dwd.objects.core.checksums import composite_etag, is_digest
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import copied_headers
 from dwd.objects.transfer.core.part_sizes import cut, etag_part_count, fits_part_count, own_part_bytes
-from dwd.objects.transfer.core.progress import OpenUpload
-from dwd.objects.values import Checksum, CompletedPart, Precondition
+from dwd.objects.transfer.core.progress import OpenUpload, upload_name
+from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.files import Buffer
 
@@ -58,7 +60,11 @@ class MeteredBody:
 
 
 class Copier:
-    """From one bucket to another. `passing` is awaited with the number of bytes that just passed: it may rest."""
+    """From one bucket to another. `passing` is awaited with the number of bytes that just passed: it may rest.
+
+    With `version`, both buckets are views of one version, which keeps its metadata unchanged, and its lock.
+    Its headers have `kms` if the source encrypts it.
+    """
 
     def __init__(
         self,
@@ -67,7 +73,9 @@ class Copier:
         *,
         passing: Callable[[int], Awaitable[None]],
         uploads: dict[str, OpenUpload],
+        version: str = "",
     ) -> None:
+        self._version = version
         self._source = source
         self._target = target
         self._passing = passing
@@ -94,14 +102,22 @@ class Copier:
         """Abort what was begun and not completed."""
         for begun in list(self._uploads.values()):
             await self._target.abort_upload(begun.key, begun.upload)
-            del self._uploads[begun.key]
+            del self._uploads[begun.name]
+
+    def _name(self, key: str) -> str:
+        return upload_name(key, self._version)
+
+    def _headers(self, found: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+        if not self._version:
+            return copied_headers(found, modified_unix_ms=listed.modified_unix_ms)
+        return replace(found.headers, kms=KmsOptions() if found.is_encrypted else None)
 
     async def _at_once(self, wanted: RemoteObject, precondition: Precondition) -> bool:
         """False: the server gives nothing to hold the bytes to."""
         async with self._opened(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
-            headers = copied_headers(reader.info, modified_unix_ms=wanted.modified_unix_ms)
+            headers = self._headers(reader.info, wanted)
             body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         return True
@@ -109,7 +125,8 @@ class Copier:
     @asynccontextmanager
     async def _opened(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
         """Opens the listed state of an object, and frees its connection also when the target never reads it."""
-        reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
+        etag = wanted.etag if wanted.size else ""  # MinIO lists an encrypted folder with an ETag that it does not match
+        reader = await self._source.open(wanted.key, etag=etag, wanted=span)
         try:
             if reader.info.size != wanted.size:
                 raise Conflict(
@@ -151,7 +168,7 @@ class Copier:
             await self._abort(wanted.key, upload)
             return False
         etag = await self._target.complete_upload(wanted.key, upload, made, precondition=precondition)
-        del self._uploads[wanted.key]
+        del self._uploads[self._name(wanted.key)]
         if isinstance(self._target, MayDropTags):
             found = await self._source.find(wanted.key)
             if found is not None and found.headers.tags:
@@ -160,7 +177,7 @@ class Copier:
 
     async def _begin(self, wanted: RemoteObject, part_bytes: int) -> tuple[str, dict[int, CompletedPart]]:
         """The upload to go on with, and what it has already."""
-        known = self._uploads.get(wanted.key)
+        known = self._uploads.get(self._name(wanted.key))
         if known is not None and (known.etag, known.part_bytes) == (wanted.etag, part_bytes):
             try:
                 return known.upload, {p.number: p for p in await self._target.parts(wanted.key, known.upload)}
@@ -171,14 +188,15 @@ class Copier:
         found = await self._source.find(wanted.key)
         if found is None:
             raise NotFound("remote.no_such_key", f"{wanted.key!r} was deleted")
-        headers = copied_headers(found, modified_unix_ms=wanted.modified_unix_ms)
-        upload = await self._target.begin_upload(wanted.key, headers=headers)
-        self._uploads[wanted.key] = OpenUpload(key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes)
+        upload = await self._target.begin_upload(wanted.key, headers=self._headers(found, wanted))
+        self._uploads[self._name(wanted.key)] = OpenUpload(
+            key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version
+        )
         return upload, {}
 
     async def _abort(self, key: str, upload: str) -> None:
         await self._target.abort_upload(key, upload)
-        _ = self._uploads.pop(key, None)
+        _ = self._uploads.pop(self._name(key), None)
 
     async def _read_again(
         self, wanted: RemoteObject, spans: Sequence[ByteRange], made: Sequence[CompletedPart]
@@ -195,5 +213,5 @@ class Copier:
         try:
             await for_each_concurrent(zip(spans, made, strict=True), one, at_once=PARTS_AT_ONCE)
         except Corrupt:
-            await self._abort(wanted.key, self._uploads[wanted.key].upload)
+            await self._abort(wanted.key, self._uploads[self._name(wanted.key)].upload)
             raise

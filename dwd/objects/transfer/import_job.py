@@ -6,6 +6,9 @@
 
 The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
 stop the rest, and fail the job at its end by name.
+
+With `versions`, the sweeps copy every version, and those that verify also compare tags and locks. With `delete` too,
+the job succeeds only if a whole sweep finds no difference.
 """
 
 from __future__ import annotations
@@ -15,15 +18,16 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
-from dwd.objects.transfer.size_estimate import count_all, count_some
+from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_some, count_versions
 from dwd.objects.transfer.sweep import Sweep
+from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
 """To verify: a source that is still written to never stays the same."""
-REPLACE = "replace"
+REPLACE, VERSIONS, DELETE = "replace", "versions", "delete"
 OLDER, ALL = "older", "all"
 """What of this cluster's objects may be replaced by one of the source that differs."""
 
@@ -39,13 +43,21 @@ class ImportKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         between, replaces_newer = self._read(arguments)
         _ = await self._places.here(between)
-        found = await count_some(await self._places.there(between), between.prefix)
+        versions, deletes = read_flag(arguments, VERSIONS), read_flag(arguments, DELETE)
+        if deletes and not versions:
+            raise InvalidArgument("transfer.arguments", "`--delete` requires `--versions`", hint="or use a mirror")
+        if versions:
+            found = await count_versions(*await self._places.versions(between), between.prefix)
+        else:
+            found = await count_some(await self._places.there(between), between.prefix)
         replaced = "they differ" if replaces_newer else "they are older than the source"
         return JobPlan(
             steps=(COPY,) if found.whole else (COUNT, COPY),
             lines=(
                 f"copy {between.url} to bucket {between.here}, under the same keys",
                 f"existing objects in bucket {between.here} are replaced only if {replaced}",
+                *(("every version keeps its ID, time, tags and lock",) if versions else ()),
+                *(("imported versions that the source no longer has are deleted",) if deletes else ()),
                 *((f"at most {format_bytes(between.rate)} per second",) if between.rate else ()),
             ),
             estimates=(str(found),),
@@ -55,15 +67,18 @@ class ImportKind:
 
     async def run(self, job: RunningJob) -> None:
         between, _ = self._read(job.arguments)
-        if job.step_name == COUNT:
+        if job.step_name != COUNT:
+            _ = await (await self._sweep(job, between)).run()
+        elif read_flag(job.arguments, VERSIONS):
+            await count_all_versions(job, (await self._places.versions(between))[0], between.prefix)
+        else:
             await count_all(job, await self._places.there(between), between.prefix)
-            return
-        _ = await (await self._sweep(job, between)).run()
 
     async def verify(self, job: RunningJob) -> None:
         """Look again until nothing differs. Raises Conflict when something could not be copied."""
         between, _ = self._read(job.arguments)
-        await prove(job, await self._sweep(job, between), between.here)
+        sweep = await self._sweep(job, between, verifies=True)
+        await prove(job, sweep, between.here, must_settle=read_flag(job.arguments, DELETE))
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was copied stays; parts of objects that were not go."""
@@ -81,10 +96,16 @@ class ImportKind:
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
             raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
-        return read_pair(self.name, arguments, frozenset({REPLACE})), spec == ALL
+        return read_pair(self.name, arguments, frozenset({REPLACE, VERSIONS, DELETE})), spec == ALL
 
-    async def _sweep(self, job: RunningJob, between: BucketPair) -> Sweep:
+    async def _sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
         _, replaces_newer = self._read(job.arguments)
+        if read_flag(job.arguments, VERSIONS):
+            deletes, sides = read_flag(job.arguments, DELETE), await self._places.versions(between)
+            options = VersionOptions(
+                prefix=between.prefix, replaces_newer=replaces_newer, deletes=deletes, compares_metadata=verifies
+            )
+            return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
         return Sweep(
             job,
             await self._places.there(between),
@@ -96,28 +117,31 @@ class ImportKind:
         )
 
 
-async def prove(job: RunningJob, sweep: Sweep, target: str) -> None:
+async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
     """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
     tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
         sweep.tally = tally.next_sweep()
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
-    _conclude(job, target, tally)
+    if must_settle and tally.changed and tally.trouble_count == tally.kept:
+        message = f"the source is still being written to: {counted(tally.changed, sweep.noun)} changed in the last pass"
+        raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
+    _conclude(job, target, tally, sweep.noun)
 
 
-def _conclude(job: RunningJob, target: str, tally: SweepProgress) -> None:
+def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
     """Raises Conflict when something is missing."""
     named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
     failed = tally.trouble_count - tally.kept
     if failed:
         raise Conflict(
             "transfer.incomplete",
-            f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
+            f"{failed:,} of {tally.objects:,} {noun}s were not copied: {named}",
             hint="all other objects were copied; fix the cause and start the job again",
         )
     size = format_bytes(tally.bytes)
-    copied = counted(tally.objects - tally.kept, f"object ({size}) is", f"objects ({size}) are", commas=True)
+    copied = counted(tally.objects - tally.kept, f"{noun} ({size}) is", f"{noun}s ({size}) are", commas=True)
     same = f"{copied} identical in {target}"
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
     left = f"; {newer} skipped: {named}" if tally.kept else ""

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import structlog
 
-from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.errors import DwError, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
@@ -24,11 +24,12 @@ from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import FailedObject, MirrorStatus, SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, first_page, matches
-from dwd.objects.transfer.size_estimate import count_some
-from dwd.objects.transfer.sweep import Sweep
+from dwd.objects.transfer.size_estimate import count_some, count_versions
+from dwd.objects.transfer.sweep import Sweep, empty_source
+from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -58,11 +59,12 @@ class MirrorSpec:
     outward: bool
     every_seconds: int
     deletes: bool
+    versions: bool = False
 
 
 def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
     """Raises InvalidArgument."""
-    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete"}))
+    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete", "versions"}))
     every = parse_number(arguments.get("every", ""))
     flags = [arguments.get(name, "no") for name in ("outward", "delete")]
     if every is None or not EVERY_SECONDS_MIN <= every <= EVERY_SECONDS_MAX or set(flags) - set(_FLAGS):
@@ -73,7 +75,13 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
                 "must be yes or no"
             ),
         )
-    return MirrorSpec(between=between, outward=_FLAGS[flags[0]], every_seconds=every, deletes=_FLAGS[flags[1]])
+    outward, versions = _FLAGS[flags[0]], read_flag(arguments, "versions")
+    if outward and versions:
+        message = "versions can be mirrored only into this cluster"
+        raise InvalidArgument("transfer.arguments", message, hint="omit `--versions`")
+    return MirrorSpec(
+        between=between, outward=outward, every_seconds=every, deletes=_FLAGS[flags[1]], versions=versions
+    )
 
 
 class MirrorKind:
@@ -90,7 +98,10 @@ class MirrorKind:
         spec = read_spec(arguments)
         source, target = await self._sides(spec)
         _ = await first_page(target, prefix=spec.between.prefix, after="")  # it is there, and may be looked at
-        found = await count_some(source, spec.between.prefix)
+        if spec.versions:
+            found = await count_versions(*await self._places.versions(spec.between), spec.between.prefix)
+        else:
+            found = await count_some(source, spec.between.prefix)
         here, there = f"bucket {spec.between.here}", spec.between.url
         source_name, target_name = (here, there) if spec.outward else (there, here)
         gone = "also deleted from the target" if spec.deletes else "kept in the target"
@@ -100,6 +111,7 @@ class MirrorKind:
                 f"mirror {source_name} to {target_name}, checking every {format_duration(spec.every_seconds)}",
                 "target objects that differ are replaced, regardless of who wrote them",
                 f"objects deleted from the source are {gone}",
+                *(("every version keeps its ID, time, tags and lock",) if spec.versions else ()),
             ),
             estimates=(f"{found} now",),
             unit="bytes",
@@ -158,31 +170,30 @@ class MirrorKind:
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
     async def _follow(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
-        source, target = await self._sides(spec)
-        prefix = spec.between.prefix
         if following.next_ms or not following.began_ms:
             tally = following.tally.next_sweep() if following.began_ms else following.tally
             following = replace(following, tally=tally, began_ms=self._now(), next_ms=0)
-        present = following
-        sweep = Sweep(
-            job,
-            source,
-            target,
-            following.tally,
-            prefix=prefix,
-            replaces_newer=True,
-            rate=self._places.rate(spec.between.rate),
-            cursor=lambda tally: encode_status(replace(present, tally=tally)),
-        )
-        tally = await sweep.run()
-        if spec.deletes:
-            tally = await prune(source, target, tally, prefix=prefix, alive=job.report)
+        tally = await self._sweep(job, spec, following)
         return MirrorStatus(
             tally=tally,
             began_ms=following.began_ms,
             in_step_ms=following.in_step_ms if tally.trouble_count else following.began_ms,
             next_ms=max(self._now() + 1, following.began_ms + spec.every_seconds * 1_000),
         )
+
+    async def _sweep(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> SweepProgress:
+        def cursor(tally: SweepProgress) -> bytes:
+            return encode_status(replace(status, tally=tally))
+
+        prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
+        if spec.versions:
+            options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
+            sides = await self._places.versions(spec.between)
+            return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor).run()
+        source, target = await self._sides(spec)
+        sweep = Sweep(job, source, target, status.tally, prefix=prefix, replaces_newer=True, rate=rate, cursor=cursor)
+        tally = await sweep.run()
+        return await prune(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
 
     async def _sides(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
         """(source, target)"""
@@ -223,11 +234,7 @@ async def prune(
         await for_each_concurrent((one for one in page if one.key not in known), ask, at_once=ASKED_AT_ONCE)
         if gone:
             if not await first_page(source, prefix=prefix, after=""):
-                raise SafetyRefused(
-                    "transfer.empty_source",
-                    "the source is empty, so nothing is deleted from the target",
-                    hint="if this is intended, stop the mirror and empty the bucket manually",
-                )
+                raise empty_source()
             left = await target.delete(gone)
             tally = tally.with_troubles(FailedObject(key=one.key, why=f"cannot delete it: {one.why}") for one in left)
             tally = replace(tally, deleted=tally.deleted + len(gone) - len(left))

@@ -8,10 +8,20 @@ runner may have to go on behind it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
-from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.errors import (
+    Conflict,
+    Corrupt,
+    DwError,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    SafetyRefused,
+    Unavailable,
+)
 from dwd.base.frozen import frozen
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -24,6 +34,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 OBJECTS_AT_ONCE = 8
+KEPT_NEWER = "the target object is newer and was kept"
 TRIES = 3
 """Of one object, before it is left to the next sweep."""
 TROUBLES_MAX = 10_000
@@ -48,6 +59,8 @@ class Sweep:
     `rate` counts bytes, and `cursor` is how the job stores the progress.
     """
 
+    noun = "object"
+
     def __init__(
         self,
         job: RunningJob,
@@ -70,7 +83,7 @@ class Sweep:
         self._rate = rate
         self._cursor = cursor
         self._at_once = at_once
-        self._uploads = {one.key: one for one in tally.uploads}
+        self._uploads = {one.name: one for one in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
         self._passed = self._page_bytes = 0
@@ -82,15 +95,18 @@ class Sweep:
         while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)
             await self._cross(page)
-            if self.tally.trouble_count - self.tally.kept > TROUBLES_MAX:
-                first = self.tally.troubles[0]
-                told = f"over {TROUBLES_MAX:,} objects cannot be copied; the first is {first.key!r}: {first.why}"
-                raise DwError("transfer.too_many_troubles", told)
+            self._require_few_troubles()
         return self.tally
 
     async def give_up(self) -> None:
         """Abort uploads that nobody will complete."""
         await self._copier.give_up()
+
+    def _require_few_troubles(self) -> None:
+        if self.tally.trouble_count - self.tally.kept > TROUBLES_MAX:
+            first = self.tally.troubles[0]
+            told = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
+            raise DwError("transfer.too_many_troubles", told)
 
     async def _cross(self, page: Sequence[RemoteObject]) -> None:
         due, kept = await self._compare(page)
@@ -98,10 +114,10 @@ class Sweep:
         self._passed = self._page_bytes - sum(one.wanted.size for one in due)
         sent: set[str] = set()
         absent: set[str] = set()
-        troubles = [FailedObject(key=one.key, why="the target object is newer and was kept") for one in kept]
+        troubles = [FailedObject(key=one.key, why=KEPT_NEWER) for one in kept]
 
         async def one(item: Due) -> None:
-            outcome = await self._copy(item)
+            outcome = await self._attempt(item.wanted.key, partial(self._copy, item))
             if isinstance(outcome, FailedObject):
                 troubles.append(outcome)
             else:
@@ -172,12 +188,16 @@ class Sweep:
             due.append(Due(wanted=wanted, there=found))
         return due, kept
 
-    async def _copy(self, due: Due) -> FailedObject | bool:
-        """Returns True if it was sent, and False if there is no such key. Raises what concerns other objects too."""
+    async def _copy(self, due: Due) -> bool:
+        await self._copier.copy(due.wanted, due.there)
+        return True
+
+    async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]]) -> FailedObject | bool:
+        """Returns what `act` does, or False if the source has no such key. Raises what concerns other objects too."""
         tries = 0
         while True:
             try:
-                await self._copier.copy(due.wanted, due.there)
+                return await act()
             except LeaseLost:
                 raise
             except DwError as error:
@@ -188,10 +208,8 @@ class Sweep:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
                 if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
                     if isinstance(error, _OF_ONE_OBJECT) or error.code in _OF_ONE_OBJECT_TOO:
-                        return FailedObject(key=due.wanted.key, why=error.message)
+                        return FailedObject(key=key, why=error.message)
                     raise
-            else:
-                return True
             await self._job.wait(float(tries))
 
     async def _passing(self, count: int) -> None:
@@ -205,3 +223,11 @@ class Sweep:
             return
         self._told = begun
         await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(begun)), flush=True)
+
+
+def empty_source() -> SafetyRefused:
+    return SafetyRefused(
+        "transfer.empty_source",
+        "the source is empty, so nothing is deleted from the target",
+        hint="if this is intended, stop the mirror and empty the bucket manually",
+    )

@@ -34,6 +34,7 @@ PART_BYTES_MIN = 5 * 1024 * 1024
 """Of every part but the last."""
 UNSEEN = LogIndex(0)
 """The proposer does not say what it saw: it runs an earlier release."""
+IMPORT_VERSION = 19
 DELETE_SEEN_VERSION = 9
 """The version of a shard from which on it knows DeleteSeen."""
 
@@ -46,6 +47,21 @@ class Precondition:
 
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
+
+
+@frozen
+class Imported:
+    """Makes a write the version with this stamp, instead of the latest. Needs control group version IMPORT_VERSION.
+
+    Refused: InvalidArgument; Conflict objects.precondition_failed; PermissionDenied objects.locked; Unavailable
+    meta.clock_behind.
+    """
+
+    stamp: Stamp
+    is_null: bool = False
+    replaces: int = 0
+    """The stamp of the null version that this one replaces, or 0 if there is none."""
+    marker_headers: bytes = b""
 
 
 @frozen
@@ -82,6 +98,7 @@ class PutObject:
     member: BundleMember | None = None
     bundle_key: str = ""
     """With `member`, the one block is a bundle whose fragments name this key. Refused: Conflict meta.bundle_closed."""
+    imported: Imported | None = None
 
 
 @frozen
@@ -122,6 +139,7 @@ class DeleteObject:
     precondition: Precondition = Precondition()
     versioning: Versioning = Versioning.OFF
     era: int = 0
+    imported: Imported | None = None
 
 
 @frozen
@@ -235,6 +253,7 @@ class CompleteUpload:
     room: Room | None = None
     """As in PutObject."""
     era: int = 0
+    imported: Imported | None = None
 
 
 @frozen

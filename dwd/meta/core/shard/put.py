@@ -7,7 +7,7 @@ from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
 from dwd.base.units import KIB
 from dwd.base.versions import CURRENT, NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, classes, extents, lists, objects, quotas, versions
+from dwd.meta.core.shard import blocks, classes, extents, imports, lists, objects, quotas, versions
 from dwd.meta.core.shard.bundles import apply as bundles
 from dwd.meta.core.shard.commands import (
     INLINE_BLOCKS_MAX,
@@ -34,6 +34,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     check_sealing(command.sealing)
     versions.check(shard, command.versioning, command.lock)
     classes.check(shard.tx, command.storage_class)
+    imports.check(shard, command, at)
     member = command.member
     first = member is not None and bundles.check_joining(shard, command, member, at)
     staged = _check_source(shard, command, key, at) if member is None else None
@@ -75,6 +76,8 @@ def keep(
     """Makes the object the latest version, or in a strong bucket a draft. Returns its name."""
     if command.era:
         return drafts.write(shard, command.bucket, command.key, new, at)
+    if not isinstance(command, CopyInsideShard) and command.imported is not None:
+        return imports.place(shard, command, command.imported, new, at)
     key = command.key.encode()
     return versions.write(shard, command.bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
 
@@ -105,6 +108,11 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
     versions.check(shard, command.versioning)
     old = objects.find(shard.tx, command.bucket, key)
     objects.judge(command.precondition, old)
+    if (imported := command.imported) is not None:
+        imports.check(shard, command, at)
+        check_facts(size=0, etag="", headers=imported.marker_headers, checksum="")
+        marker = objects.NewObject(size=0, etag="", headers=imported.marker_headers, checksum="", part_count=0)
+        return Receipt(index=at.index, stamp=at.stamp, count=imports.place(shard, command, imported, marker, at))
     if command.era:
         return Receipt(index=at.index, stamp=at.stamp, count=drafts.write(shard, command.bucket, command.key, None, at))
     return _delete(shard, command, old, at)

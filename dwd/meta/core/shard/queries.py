@@ -50,6 +50,8 @@ class HeadObject(ShardQuery[ObjectAnswer]):
     key: str
     version: int = CURRENT
     """A stamp, or as `dwd.base.versions` names them. With LATEST the answer may be a delete marker."""
+    imported_as: str = ""
+    """Asks instead for the version that had this ID on another server. Set only where `Imported` may be."""
 
 
 @frozen

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.header_format import trace_of_origin
 from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import blocks, drain, extents, objects, part_checksums, versions
@@ -37,6 +38,12 @@ from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
 from dwd.meta.core.tx import Reader, Row
 
+IMPORTED_VERSIONS_MAX = 100_000
+"""Of one key. Their IDs have no index, so a lookup reads the key's versions, the oldest first."""
+_IMPORTED = (
+    "SELECT stamp FROM (SELECT stamp, headers FROM versions WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?)"
+    " WHERE instr(headers, CAST(CAST(? AS TEXT) || stamp || ',' AS BLOB)) LIMIT 1"
+)
 _ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 _PAGE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0 ORDER BY key"
 _INLINE_ID, _BLOCKS, _MANIFEST = 11, 12, 9
@@ -54,6 +61,11 @@ _OLDER = (
 
 
 def head(reader: Reader, query: HeadObject) -> ObjectAnswer:
+    if query.imported_as:
+        asked = (query.bucket, query.key.encode(), 2 * IMPORTED_VERSIONS_MAX, trace_of_origin(query.imported_as))
+        if not versions.are_kept(reader) or (row := reader.row(_IMPORTED, asked)) is None:
+            return ObjectAnswer(object=None)
+        query = HeadObject(bucket=query.bucket, key=query.key, version=row[0])
     found = _find(reader, query)
     return ObjectAnswer(object=None if found is None else found[1])
 

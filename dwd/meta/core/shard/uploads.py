@@ -15,6 +15,7 @@ from dwd.meta.core.shard import (
     completed_uploads,
     drain,
     extents,
+    imports,
     lists,
     objects,
     part_checksums,
@@ -186,6 +187,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
         raise InvalidArgument("objects.too_large", f"an object has at most {OBJECT_BYTES_MAX} bytes", size=size)
     check_facts(size=size, etag=command.etag, headers=upload.headers, checksum=command.checksum)
     objects.judge(command.precondition, old)
+    imports.check(shard, command, at)
     quotas.check(shard, command.bucket, key, size, old, command.versioning, command.room)
 
     manifest = lists.make_manifest(shard, chosen)

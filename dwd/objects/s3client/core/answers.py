@@ -9,6 +9,8 @@ Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUp
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import field, replace
+from itertools import groupby
 from urllib.parse import unquote_plus
 
 from dwd.base.errors import Corrupt, InvalidArgument
@@ -69,10 +71,31 @@ class ListedVersion:
     key: str
     version: str
     modified_unix_ms: int | None
+    size: int = 0
+    etag: str = ""
+    marker: bool = False
+    latest: bool = field(default=False, compare=False)
 
 
 def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     """Reads ListObjectVersions: its versions, and the query that goes on, which is empty at the end."""
+    return (yield from _versions(data, ("Version",)))
+
+
+def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
+    """Works like `read_versions`, with delete markers. Some servers list those last, so they are put with their key."""
+    versions, following = yield from _versions(data, ("Version", "DeleteMarker"))
+    if any(one.modified_unix_ms is None or one.size < 0 for one in versions):
+        raise malformed("a version has no size or date")
+    keys = [key for key, _ in groupby(one.key for one in versions)]
+    if any(one.marker for one in versions[-1:]) and (
+        len(set(keys)) < len(keys) or keys != sorted(keys, key=str.encode)
+    ):
+        versions.sort(key=lambda one: one.key.encode())
+    return [one if one.version else replace(one, version="null") for one in versions], following
+
+
+def _versions(data: bytes, kinds: tuple[str, ...]) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     tree = yield from read(data, "ListVersionsResult")
     decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
     listed = (
@@ -80,8 +103,13 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
             key=decode(text_of(one, "Key") or ""),
             version=text_of(one, "VersionId") or "",
             modified_unix_ms=parse_iso_date(text_of(one, "LastModified") or ""),
+            size=0 if one.name == "DeleteMarker" else _size(one),
+            etag=unquoted(text_of(one, "ETag") or ""),
+            marker=one.name == "DeleteMarker",
+            latest=(text_of(one, "IsLatest") or "").strip().lower() == "true",
         )
-        for one in children(tree, "Version")
+        for one in tree.children
+        if one.name in kinds
     )
     versions = yield from collect(listed, ROWS_A_PIECE)
     following = (
@@ -92,6 +120,12 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
     if not all(one.key for one in versions) or (truncated and not following[0][1]):
         raise malformed("a version listing is missing a key")
     return versions, following if truncated else ()
+
+
+def _size(version: Element) -> int:
+    """Returns -1 if the size is missing."""
+    size = parse_number(text_of(version, "Size") or "")
+    return -1 if size is None else size
 
 
 def _is_truncated(tree: Element, *, unsaid: bool) -> bool:

@@ -11,12 +11,13 @@ from urllib.parse import quote, urlencode
 
 from dwd.base.errors import Conflict
 from dwd.base.numbers import parse_number
+from dwd.base.versions import Lock, LockMode
 from dwd.objects.core.checksums import is_digest
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.answers import malformed, unquoted
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
-from dwd.objects.s3protocol.dates import parse_http_date
+from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
 from dwd.objects.s3protocol.encoded_words import plain_text
 from dwd.objects.values import Checksum, ObjectHeaders
 
@@ -55,9 +56,11 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
                 for name, value in headers.items()
                 if name.startswith(_USER_PREFIX)
             },
+            lock=_lock(headers),
         ),
         checksum=_checksum(headers),
         etag_is_digest=is_digest(etag) and not has_own_key(headers),
+        is_encrypted="x-amz-server-side-encryption" in headers,
     )
 
 
@@ -113,6 +116,18 @@ def headers_of(said: ObjectHeaders) -> dict[str, str]:
         **said.system,
         **{_USER_PREFIX + name: value for name, value in said.user.items()},
     }
+
+
+def _lock(headers: Mapping[str, str]) -> Lock | None:
+    """Raises Corrupt for a retention that cannot be read, so that no copy goes without it."""
+    mode = headers.get("x-amz-object-lock-mode", "").upper()
+    hold = headers.get("x-amz-object-lock-legal-hold", "").upper() == "ON"
+    if not mode:
+        return Lock(hold=True) if hold else None
+    until = parse_iso_date(headers.get("x-amz-object-lock-retain-until-date", ""))
+    if not until or mode not in {"GOVERNANCE", "COMPLIANCE"}:
+        raise malformed("the retention of an object has no valid mode or date")
+    return Lock(mode=LockMode[mode], until_unix_ms=until, hold=hold)
 
 
 def _checksum(headers: Mapping[str, str]) -> Checksum | None:

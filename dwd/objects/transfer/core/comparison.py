@@ -92,4 +92,4 @@ def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHead
         added = {**user, name: value}
         if sum(len(n.encode()) + len(v.encode()) for n, v in added.items()) <= USER_METADATA_BYTES_MAX:
             user = added
-    return replace(said, user=user, storage_class="", access="", lock=None, restored_until_ms=0)
+    return replace(said, user=user, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)

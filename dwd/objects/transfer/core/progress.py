@@ -21,12 +21,22 @@ TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
 
 @frozen
 class OpenUpload:
-    """The multipart upload of a copy. `etag` is that of the source."""
+    """The multipart upload of a copy. `etag` is that of the source, and `version` is set in an import of versions."""
 
     key: str
     etag: str
     upload: str
     part_bytes: int
+    version: str = ""
+
+    @property
+    def name(self) -> str:
+        return upload_name(self.key, self.version)
+
+
+def upload_name(key: str, version: str) -> str:
+    """Returns what tells the open uploads of one job apart."""
+    return f"{version} {key}" if version else key
 
 
 @frozen
@@ -94,7 +104,8 @@ def _fitting(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
 
 
 def encode(tally: SweepProgress) -> bytes:
-    return _text(asdict(tally))
+    """Leaves empty versions out, which release 1.1 could not read."""
+    return _text(asdict(tally, dict_factory=lambda pairs: dict(one for one in pairs if one != ("version", ""))))
 
 
 def decode(encoded: bytes) -> SweepProgress:

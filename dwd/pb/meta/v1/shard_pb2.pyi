@@ -626,6 +626,34 @@ class Room(_message.Message):
 Global___Room: _TypeAlias = Room  # noqa: Y015
 
 @_typing.final
+class Imported(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STAMP_FIELD_NUMBER: _builtins.int
+    IS_NULL_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
+    stamp: _builtins.int
+    is_null: _builtins.bool
+    replaces: _builtins.int
+    marker_headers: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        stamp: _builtins.int = ...,
+        is_null: _builtins.bool = ...,
+        replaces: _builtins.int = ...,
+        marker_headers: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_null", b"is_null", "marker_headers", b"marker_headers", "replaces", b"replaces", "stamp", b"stamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Imported: _TypeAlias = Imported  # noqa: Y015
+
+@_typing.final
 class PutObject(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -649,6 +677,7 @@ class PutObject(_message.Message):
     ERA_FIELD_NUMBER: _builtins.int
     MEMBER_FIELD_NUMBER: _builtins.int
     BUNDLE_KEY_FIELD_NUMBER: _builtins.int
+    IMPORTED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -674,6 +703,8 @@ class PutObject(_message.Message):
     def room(self) -> Global___Room: ...
     @_builtins.property
     def member(self) -> Global___BundleMember: ...
+    @_builtins.property
+    def imported(self) -> Global___Imported: ...
     def __init__(
         self,
         *,
@@ -697,15 +728,20 @@ class PutObject(_message.Message):
         era: _builtins.int = ...,
         member: Global___BundleMember | None = ...,
         bundle_key: _builtins.str = ...,
+        imported: Global___Imported | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "inline", b"inline", "lock", b"lock", "member", b"member", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "imported", b"imported", "inline", b"inline", "lock", b"lock", "member", b"member", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "inline", b"inline", "key", b"key", "lock", b"lock", "member", b"member", "part_count", b"part_count", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "imported", b"imported", "inline", b"inline", "key", b"key", "lock", b"lock", "member", b"member", "part_count", b"part_count", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
+    _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015
     _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
     _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inline) -> _WhichOneofReturnType__inline | None: ...
     @_typing.overload
@@ -786,6 +822,7 @@ class DeleteObject(_message.Message):
     PRECONDITION_FIELD_NUMBER: _builtins.int
     VERSIONING_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
+    IMPORTED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -793,6 +830,8 @@ class DeleteObject(_message.Message):
     era: _builtins.int
     @_builtins.property
     def precondition(self) -> Global___Precondition: ...
+    @_builtins.property
+    def imported(self) -> Global___Imported: ...
     def __init__(
         self,
         *,
@@ -802,12 +841,15 @@ class DeleteObject(_message.Message):
         precondition: Global___Precondition | None = ...,
         versioning: _control_pb2.Versioning.ValueType = ...,
         era: _builtins.int = ...,
+        imported: Global___Imported | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["precondition", b"precondition"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "imported", b"imported", "precondition", b"precondition"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "key", b"key", "precondition", b"precondition", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "imported", b"imported", "key", b"key", "precondition", b"precondition", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
+    _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
 
 Global___DeleteObject: _TypeAlias = DeleteObject  # noqa: Y015
 
@@ -1222,6 +1264,7 @@ class CompleteUpload(_message.Message):
     LOCK_FIELD_NUMBER: _builtins.int
     ROOM_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
+    IMPORTED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -1238,6 +1281,8 @@ class CompleteUpload(_message.Message):
     def lock(self) -> Global___Lock: ...
     @_builtins.property
     def room(self) -> Global___Room: ...
+    @_builtins.property
+    def imported(self) -> Global___Imported: ...
     def __init__(
         self,
         *,
@@ -1253,12 +1298,15 @@ class CompleteUpload(_message.Message):
         lock: Global___Lock | None = ...,
         room: Global___Room | None = ...,
         era: _builtins.int = ...,
+        imported: Global___Imported | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["lock", b"lock", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "imported", b"imported", "lock", b"lock", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "etag", b"etag", "key", b"key", "lock", b"lock", "parts", b"parts", "precondition", b"precondition", "room", b"room", "upload", b"upload", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "etag", b"etag", "imported", b"imported", "key", b"key", "lock", b"lock", "parts", b"parts", "precondition", b"precondition", "room", b"room", "upload", b"upload", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
+    _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
 
 Global___CompleteUpload: _TypeAlias = CompleteUpload  # noqa: Y015
 
@@ -1571,19 +1619,22 @@ class HeadObject(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    IMPORTED_AS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     version: _builtins.int
+    imported_as: _builtins.str
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         key: _builtins.str = ...,
         version: _builtins.int = ...,
+        imported_as: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "imported_as", b"imported_as", "key", b"key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,48 @@
+"""Lists and reads the versions in a bucket of another server."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+
+from dwd.base.errors import DwError
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.answers import ListedVersion, read_history
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.core.requests import Request
+from dwd.objects.s3client.ports import RemoteBucket
+from dwd.runtime.turns import in_turns
+
+
+class HttpVersions:
+    """Implements `dwd.objects.transfer.histories.VersionLister`."""
+
+    is_ordered = False
+
+    def __init__(self, bucket: HttpBucket) -> None:
+        self.bucket = bucket
+
+    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion], None]:
+        position: tuple[tuple[str, str], ...] = (("key-marker", after),) if after else ()
+        asked = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)))
+        guard = LoopGuard(position)
+        while True:
+            answer = await self.bucket.executor.ask(Request(method="GET", query=(*asked, *position)))
+            versions, position = await in_turns(read_history(answer.document))
+            yield [one for one in versions if one.key != after]
+            if not position:
+                return
+            guard.advance(position)
+
+    def at(self, version: ListedVersion) -> RemoteBucket:
+        """Returns a view of the bucket in which that version is the object of its key."""
+        return self.bucket.of_version(version.version)
+
+    async def require_visible_locks(self, version: ListedVersion) -> None:
+        """Raises PermissionDenied if the credentials may not read locks: HEAD and GET would silently omit them."""
+        for resource in ("retention", "legal-hold"):
+            query = ((resource, ""), ("versionId", version.version))
+            try:
+                _ = await self.bucket.executor.ask(Request(method="GET", key=version.key, query=query))
+            except DwError as error:
+                if error.retryable or error.code == "remote.denied":
+                    raise

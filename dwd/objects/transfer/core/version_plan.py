@@ -1,0 +1,73 @@
+"""Decides which versions of a key are to be copied, and at which stamps.
+
+A version's stamp is the time that its server lists. Servers list seconds or milliseconds, so versions of the same time
+get consecutive stamps, the oldest first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.versions import LATEST, Origin
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.core.headers import origin_of
+from dwd.objects.core.names import NULL, parse_version
+from dwd.objects.s3client.core.answers import ListedVersion
+
+
+@frozen
+class VersionCopy:
+    """A version of the source with its place in the target. `there` is the row that has its ID now."""
+
+    source: ListedVersion
+    origin: Origin
+    there: ObjectRow | None
+    is_copied: bool
+
+
+def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[VersionCopy]:
+    """Returns one entry for each version of the source, the latest first."""
+    by_id = {origin.version: row for row in target if (origin := origin_of(row.headers, row.modified))}
+    by_id.update((NULL, row) for row in target if row.version < LATEST)
+    taken, previous = {row.modified for row in target}, 0
+    planned = []
+    latest_first = sorted(source, key=lambda one: (one.latest, one.modified_unix_ms or 0), reverse=True)
+    for one in reversed(latest_first):
+        there, etag = by_id.get(one.version), one.etag if one.version == NULL else ""
+        is_copied = there is not None and _is_copy(there, one)
+        if there is not None and is_copied:
+            stamp: int = there.modified
+        elif not (stamp := _own_stamp(one.version)):
+            stamp = max(stamp_of(one.modified_unix_ms or 1), previous + 1)
+            while stamp in taken:
+                stamp += 1
+        previous, origin = stamp, Origin(version=one.version, stamp=Stamp(stamp), etag=etag)
+        planned.append(VersionCopy(source=one, origin=origin, there=there, is_copied=is_copied))
+    return planned[::-1]
+
+
+def deleted_at_source(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[ObjectRow]:
+    """Returns the imported versions that the source no longer has, the oldest first."""
+    kept = {one.version for one in source}
+    imported = ((row, origin_of(row.headers, row.modified)) for row in reversed(target))
+    return [row for row, origin in imported if origin is not None and origin.version not in kept]
+
+
+def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
+    """An ID names the same bytes for ever, unless it is that of the null version."""
+    origin = origin_of(row.headers, row.modified)
+    if origin is None or (row.marker, row.size) != (source.marker, source.size):
+        return False
+    is_as_old = abs(stamp_ms(row.modified) - (source.modified_unix_ms or 0)) < 1_000
+    return source.version != NULL or (origin.etag == source.etag and is_as_old)
+
+
+def _own_stamp(version: str) -> int:
+    """Returns the stamp if the ID is that of another dwd cluster, and otherwise 0."""
+    with suppress(InvalidArgument):
+        return 0 if version == NULL else parse_version(version)
+    return 0

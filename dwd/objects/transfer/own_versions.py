@@ -1,0 +1,144 @@
+"""The versions in a bucket of this cluster, as the target of an import."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from dataclasses import replace
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.strong_buckets import not_offered
+from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning
+from dwd.meta.core.shard.commands import IMPORT_VERSION, DeleteObject, Imported
+from dwd.meta.core.shard.queries import ListVersions
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects import multipart, put, versions
+from dwd.objects.at_rest import bucket_encryption
+from dwd.objects.context import Context, bucket_row, fresh_bucket, propose
+from dwd.objects.core.headers import encode_headers
+from dwd.objects.core.names import NEW_KEY, NULL, version_name
+from dwd.objects.documents import require_known
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.ports import Objects
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket
+from dwd.objects.transfer.core.version_plan import VersionCopy
+from dwd.objects.transfer.own_bucket import CALL_SECONDS, TRANSFER, OwnBucket
+from dwd.objects.upload_port import Body
+from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
+
+
+class OwnVersions:
+    """Implements `dwd.objects.transfer.histories.VersionLister`."""
+
+    is_ordered = True
+
+    def __init__(self, context: Context, objects: Objects, name: str) -> None:
+        self._context, self._objects, self._name = context, objects, name
+        self.bucket = OwnBucket(objects, context.clock, name)
+
+    async def require_fit(self, *, has_versions: bool, has_locks: bool) -> None:
+        """Raises InvalidArgument if the bucket could not keep what the source has."""
+        require_known(self._context, IMPORT_VERSION)
+        row = await fresh_bucket(self._context, self._name, deadline=self._soon())
+        if self._context.meta.view.pact(self._name):
+            raise not_offered(self._name, "importing versions")
+        if has_versions and row.versioning is Versioning.OFF:
+            message = f"the source has versions, but bucket {self._name} keeps none"
+            raise InvalidArgument("transfer.needs_versioning", message, hint="enable versioning on it")
+        if has_locks and not row.object_lock:
+            message = f"the source has Object Lock, but bucket {self._name} does not"
+            raise InvalidArgument("transfer.needs_object_lock", message, hint="enable Object Lock on it")
+
+    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow], None]:
+        query = ListVersions(bucket=self._name, prefix=prefix, after_key=after, limit=limit)
+        while True:
+            answer = await self._context.meta.list_versions(query, deadline=self._soon())
+            yield answer.versions
+            if not answer.truncated:
+                return
+            query = replace(query, after_key=answer.next_key, after_version=answer.next_version)
+
+    async def keeps_versions(self) -> bool:
+        return (await bucket_row(self._context, self._name, deadline=self._soon())).versioning is not Versioning.OFF
+
+    def at(self, copy: VersionCopy) -> RemoteBucket:
+        """Returns a view of the bucket in which a write of the key becomes that version."""
+        return _VersionSlot(self._context, self._objects, self._name, copy)
+
+    async def put_marker(self, copy: VersionCopy) -> None:
+        NEW_KEY.check(key := copy.source.key)
+        imported = replace(_imported(copy), marker_headers=encode_headers(ObjectHeaders(origin=copy.origin)))
+        _ = await propose(
+            self._context,
+            await bucket_row(self._context, self._name, deadline=self._soon()),
+            lambda row: DeleteObject(
+                bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, imported=imported
+            ),
+            deadline=self._soon(),
+        )
+
+    async def set_tags(self, row: ObjectRow, tags: Mapping[str, str]) -> None:
+        def change(headers: ObjectHeaders) -> ObjectHeaders:
+            return replace(headers, tags=tags)
+
+        named = self._context, TRANSFER, self._name, row.key
+        _ = await versions.describe(*named, change, version=_id(row), deadline=self._soon())
+
+    async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool) -> None:
+        named = self._context, TRANSFER, self._name, row.key
+        _ = await versions.lock_version(*named, version=_id(row), retention=retention, hold=hold, deadline=self._soon())
+
+    async def delete(self, row: ObjectRow) -> None:
+        """Raises PermissionDenied objects.locked."""
+        named = self._context, TRANSFER, self._name, row.key
+        _ = await versions.delete_version(*named, _id(row), deadline=self._soon())
+
+    def _soon(self) -> float:
+        return self._context.clock.monotonic() + CALL_SECONDS
+
+
+class _VersionSlot(OwnBucket):
+    """The shard itself checks that the place is free, so preconditions are not needed."""
+
+    def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
+        super().__init__(objects, context.clock, name)
+        self._context, self._origin, self._imported = context, copy.origin, _imported(copy)
+
+    async def put(
+        self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        del precondition
+        (headers, encryption), deadline = await self._stored_as(headers), self._soon(body.length or 0)
+        named = self._context, TRANSFER, self.name, key, body
+        made = await put.put(*named, headers=headers, encryption=encryption, imported=self._imported, deadline=deadline)
+        return made.etag
+
+    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+        headers, encryption = await self._stored_as(headers)
+        begun = await self._objects.create_upload(
+            TRANSFER, self.name, key, headers=headers, checksum_kind=None, encryption=encryption, deadline=self._soon()
+        )
+        return begun.upload_id
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        del precondition
+        named = self._context, TRANSFER, self.name, key, upload
+        made = await multipart.complete_upload(*named, tuple(parts), imported=self._imported, deadline=self._soon())
+        return made.etag
+
+    async def _stored_as(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
+        """What the source encrypts stays encrypted, also in a bucket that does not encrypt by default."""
+        row = await bucket_row(self._context, self.name, deadline=self._soon())
+        needs_own = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
+        encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_own else None
+        return replace(headers, origin=self._origin, kms=None), encryption
+
+
+def _imported(copy: VersionCopy) -> Imported:
+    is_null = copy.origin.version == NULL
+    return Imported(stamp=copy.origin.stamp, is_null=is_null, replaces=copy.there.modified if copy.there else 0)
+
+
+def _id(row: ObjectRow) -> str:
+    return version_name(NULL_VERSION if row.version == CURRENT else row.version)

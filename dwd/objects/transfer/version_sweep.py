@@ -1,0 +1,211 @@
+"""One sweep over all versions in a remote bucket. Each keeps its ID, time, order, tags and lock.
+
+Invariants:
+* the latest version of a key is copied first, so an older one never becomes current;
+* only imported versions are deleted, only after the source was asked for their key, and never a locked one;
+* a lock is extended, but never shortened: that is reported as a failure.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.frozen import frozen
+from dwd.base.units import MIB
+from dwd.base.versions import UNLOCKED
+from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.context import object_info
+from dwd.objects.core.headers import decode_more, origin_of
+from dwd.objects.s3client.core.answers import ListedVersion
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3client.versions import HttpVersions
+from dwd.objects.transfer.copier import Copier
+from dwd.objects.transfer.core.comparison import is_newer
+from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, encode
+from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_source, plan_key
+from dwd.objects.transfer.histories import histories, history, next_keys
+from dwd.objects.transfer.own_bucket import remote_object
+from dwd.objects.transfer.own_versions import OwnVersions
+from dwd.objects.transfer.sweep import KEPT_NEWER, OBJECTS_AT_ONCE, Sweep, empty_source
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.pacing import TokenBucket
+
+VERSIONS_AT_ONCE = 48
+SMALL_BYTES_MAX = MIB
+"""Larger versions are copied only OBJECTS_AT_ONCE at a time."""
+
+
+@frozen
+class VersionOptions:
+    prefix: str
+    replaces_newer: bool
+    deletes: bool
+    compares_metadata: bool = False
+    """Listings show neither tags nor locks, so this takes a request for each version."""
+
+
+class VersionSweep(Sweep):
+    noun = "version"
+
+    def __init__(
+        self,
+        job: RunningJob,
+        sides: tuple[HttpVersions, OwnVersions],
+        tally: SweepProgress,
+        options: VersionOptions,
+        *,
+        rate: TokenBucket | None,
+        cursor: Callable[[SweepProgress], bytes] = encode,
+    ) -> None:
+        self._remote, self._own = sides
+        buckets = self._remote.bucket, self._own.bucket
+        super().__init__(job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor)
+        self._options, self._large = options, asyncio.Semaphore(OBJECTS_AT_ONCE)
+        self._troubles: list[FailedObject] = []
+
+    async def run(self) -> SweepProgress:
+        guard, must_see_locks = LoopGuard(self.tally.after), await self._remote.bucket.has_object_lock()
+        await self._own.require_fit(has_versions=False, has_locks=must_see_locks)
+        while page := await next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
+            guard.advance(next(reversed(page)))
+            if must_see_locks and (some := next((v for each in page.values() for v in each if not v.marker), None)):
+                await self._remote.require_visible_locks(some)
+                must_see_locks = False
+            await self._copy_page(page)
+            self._require_few_troubles()
+        if self._options.deletes:
+            await self._prune()
+        return self.tally
+
+    async def _copy_page(self, page: Mapping[str, Sequence[ListedVersion]]) -> None:
+        there = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
+        plans = [plan_key(each, there[key]) for key, each in page.items() if self._fits(key, each, there[key])]
+        planned, is_versioned = [one for plan in plans for one in plan], await self._own.keeps_versions()
+        kept = [one for one in planned if self._must_keep(one, is_versioned=is_versioned)]
+        self._troubles += [FailedObject(key=one.source.key, why=KEPT_NEWER) for one in kept]
+        latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, kept))
+        due = [one for one in planned if not one.is_copied and id(one) not in skipped]
+        self._page_bytes = sum(one.source.size for one in planned)
+        self._passed = self._page_bytes - sum(one.source.size for one in due)
+        copied = await self._each([one for one in due if id(one) in latest], self._copy_version)
+        blocked = {one.source.key for one in due if id(one) in latest} - {one.source.key for one in copied}
+        older = [one for one in due if id(one) not in latest and one.source.key not in blocked]
+        copied += await self._each(older, self._copy_version)
+        compared = [one for one in planned if self._options.compares_metadata and one.is_copied]
+        edited = await self._each([one for one in compared if not one.source.marker], self._update_metadata)
+        self._told = tuple(self._uploads.values())
+        self.tally = replace(
+            self._with_troubles().with_uploads(self._told),
+            after=next(reversed(page)),
+            objects=self.tally.objects + sum(map(len, page.values())),
+            bytes=self.tally.bytes + self._page_bytes,
+            changed=self.tally.changed + len(due) + len(edited),
+            kept=self.tally.kept + len(kept),
+            copied=self.tally.copied + len(copied),
+            copied_bytes=self.tally.copied_bytes + sum(one.source.size for one in copied),
+        )
+        await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
+
+    def _fits(self, key: str, source: Sequence[object], target: Sequence[object]) -> bool:
+        if not (fits := max(len(source), len(target)) <= IMPORTED_VERSIONS_MAX):
+            self._troubles.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
+        return fits
+
+    def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
+        """Returns whether a client's null version is in the way, and may not be replaced."""
+        if (row := copy.there) is None or origin_of(row.headers, row.modified) is not None:
+            return False
+        is_later = is_newer(remote_object(object_info(row)), _as_object(copy.source))
+        return is_versioned or (is_later and not self._replaces_newer)
+
+    async def _each(
+        self, copies: Sequence[VersionCopy], act: Callable[[VersionCopy], Awaitable[bool]]
+    ) -> list[VersionCopy]:
+        """Returns those for which `act` has changed something, and notes its failures."""
+        changed = []
+
+        async def one(copy: VersionCopy) -> None:
+            outcome = await self._attempt(copy.source.key, partial(act, copy))
+            if isinstance(outcome, FailedObject):
+                self._troubles.append(replace(outcome, why=f"version {copy.source.version}: {outcome.why}"))
+            elif outcome:
+                changed.append(copy)
+
+        await for_each_concurrent(copies, one, at_once=VERSIONS_AT_ONCE)
+        return changed
+
+    async def _copy_version(self, copy: VersionCopy) -> bool:
+        if copy.source.marker:
+            await self._own.put_marker(copy)
+            return True
+        buckets = self._remote.at(copy.source), self._own.at(copy)
+        copier = Copier(*buckets, passing=self._passing, uploads=self._uploads, version=f"{copy.origin.stamp:x}")
+        async with self._large if copy.source.size > SMALL_BYTES_MAX else nullcontext():
+            try:
+                await copier.copy(_as_object(copy.source), None)
+            except NotFound as error:
+                await self._require_gone(copy.source, error)
+                raise
+        return True
+
+    async def _require_gone(self, version: ListedVersion, error: DwError) -> None:
+        """Raises Conflict if the source still lists a version that it does not serve."""
+        if error.code == "remote.no_such_key" and version in await history(self._remote, version.key):
+            raise Conflict("transfer.listed_only", "it is listed, but the server does not return it") from error
+
+    async def _update_metadata(self, copy: VersionCopy) -> bool:
+        row, found = copy.there, await self._remote.at(copy.source).find(copy.source.key)
+        if row is None or found is None:
+            return True
+        lock, has_other_tags = found.headers.lock or UNLOCKED, decode_more(row.headers).tags != found.headers.tags
+        if has_other_tags:
+            await self._own.set_tags(row, found.headers.tags)
+        retention = replace(lock, hold=False)
+        is_retained_alike = retention == replace(row.lock, hold=False)
+        if lock != row.lock:
+            await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold)
+        return has_other_tags or lock != row.lock
+
+    async def _prune(self) -> None:
+        """Raises SafetyRefused transfer.empty_source."""
+        after, prefix = "", self._options.prefix
+        while page := await next_keys(self._own, prefix=prefix, after=after):
+            source = await histories(self._remote, page, prefix=prefix, after=after)
+            whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
+            gone = [rows for key in whole if (rows := deleted_at_source(source[key], page[key]))]
+            if gone and not await next_keys(self._remote, prefix=prefix, after=""):
+                raise empty_source()
+            await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
+            self.tally, after = self._with_troubles(), next(reversed(page))
+            await self._job.report()
+
+    async def _delete(self, rows: Sequence[ObjectRow]) -> None:
+        """Stops at the first that stays, so that an older version does not become current."""
+
+        async def delete(row: ObjectRow) -> bool:
+            await self._own.delete(row)
+            return True
+
+        for row in rows:
+            if isinstance(outcome := await self._attempt(row.key, partial(delete, row)), FailedObject):
+                self._troubles.append(replace(outcome, why=f"cannot delete a version: {outcome.why}"))
+                return
+            self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
+
+    def _with_troubles(self) -> SweepProgress:
+        troubles, self._troubles = self._troubles, []
+        return self.tally.with_troubles(troubles)
+
+
+def _as_object(version: ListedVersion) -> RemoteObject:
+    return RemoteObject(
+        key=version.key, size=version.size, etag=version.etag, modified_unix_ms=version.modified_unix_ms or 0
+    )

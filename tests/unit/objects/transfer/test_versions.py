@@ -1,0 +1,155 @@
+"""Importing versions over HTTP, from one bucket of a real node into another."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.ids import stamp_of
+from dwd.base.versions import Origin
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.answers import ListedVersion
+from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.credentials import FixedCredentials
+from dwd.objects.s3client.server import Server
+from dwd.objects.transfer import histories
+from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.core.version_plan import VersionCopy, plan_key
+from dwd.objects.transfer.import_job import ImportKind
+from dwd.objects.transfer.own_versions import OwnVersions
+from dwd.runtime.clock import SystemRng
+from tests.contract.remote_bucket_contract import Given
+from tests.fakes.iam import Client, World, policy, serving
+from tests.fakes.meta_nodes import CLOCK
+from tests.fakes.object_node import object_node
+from tests.fakes.solo_job import carry_out
+
+LONG_AGO_MS = 1_600_000_000_000
+SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=1)
+
+
+@dataclass
+class Site:
+    """The bucket old stands for that of another server, and new is the target. Both have Object Lock."""
+
+    world: World
+    s3: Client
+    server: Server
+    keys: Keys
+
+    async def run(self, target: str = "new", **more: str) -> str:
+        async def bucket(_remote: str, name: str) -> HttpBucket:
+            return HttpBucket(self.server, FixedCredentials(self.keys), ServerAddress(endpoint=self.world.url), name)
+
+        node, remotes = self.world.node, SimpleNamespace(bucket=bucket)
+        kind = ImportKind(BucketOpener(objects=node.service, remotes=remotes, clock=CLOCK, context=node.context))
+        return (
+            await carry_out(kind, {"remote": "r", "there": "old", "here": target, "versions": "yes", **more})
+        ).result
+
+    async def foreign(self, key: str, body: bytes | None, at_ms: int) -> str:
+        """Gives the source a version or a delete marker with a UUID, as MinIO has them."""
+        node, version = self.world.node, str(uuid4())
+        source = ListedVersion(key=key, version=version, modified_unix_ms=at_ms)
+        copy = VersionCopy(
+            source=source, origin=Origin(version=version, stamp=stamp_of(at_ms)), there=None, is_copied=False
+        )
+        own = OwnVersions(node.context, node.service, "old")
+        await (own.put_marker(copy) if body is None else own.at(copy).put(key, Given(body)))
+        return version
+
+    async def state(self, bucket: str) -> list[Any]:
+        listed = await self.s3.call("list_object_versions", Bucket=bucket)
+        found = []
+        for one in listed.get("Versions", []):
+            named = {"Bucket": bucket, "Key": one["Key"], "VersionId": one["VersionId"]}
+            got = await self.s3.call("get_object", **named)
+            del got["ResponseMetadata"]
+            tags = (await self.s3.call("get_object_tagging", **named))["TagSet"]
+            found.append((one, {**got, "Body": got["Body"].read()}, tags))
+        return [*found, *listed.get("DeleteMarkers", [])]
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with object_node(tmp_path) as node, serving(node) as world, Server(clock=CLOCK, rng=SystemRng()) as server:
+        await world.admin("CreateUser", name="ann")
+        await (s3 := await world.key("ann", id="ann-key", secret="ann-secret")).buckets()
+        for bucket in ("old", "new"):
+            await s3.call("create_bucket", Bucket=bucket, ObjectLockEnabledForBucket=True)
+        yield Site(world, s3, server, Keys(access_key="ann-key", secret_key="ann-secret"))
+
+
+async def test_every_version_keeps_its_id_time_tags_and_lock(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(histories, "LIST_PAGE_MAX", 2)
+    first, marker, _ = [await site.foreign("a", body, LONG_AGO_MS + at) for at, body in enumerate((b"1", None, b"3"))]
+    await site.foreign("gone", None, LONG_AGO_MS)
+    locked = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": SOON, "ObjectLockLegalHoldStatus": "ON"}
+    said = {"Tagging": "t=1", "Metadata": {"of": "old"}, "ServerSideEncryption": "AES256"}
+    await site.s3.call("put_object", Bucket="old", Key="b", Body=b"x" * 20_000, **locked, **said)
+    rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 9}}}
+    await site.s3.call("put_object_lock_configuration", Bucket="new", ObjectLockConfiguration=rule)
+
+    assert (await site.run()).startswith("5 versions")
+    assert await site.state("new") == await site.state("old")
+    oldest = await site.s3.call("head_object", Bucket="new", Key="a", VersionId=first)
+    assert (oldest["VersionId"], oldest["LastModified"].timestamp()) == (first, LONG_AGO_MS / 1_000)
+    later = await site.s3.call("list_object_versions", Bucket="new", KeyMarker="a", VersionIdMarker=marker, MaxKeys=1)
+    assert [one["VersionId"] for one in later["Versions"]] == [first]
+    copied = await site.s3.call("copy_object", Bucket="new", Key="a", CopySource=f"new/a?versionId={first}")
+    assert (await site.s3.call("head_object", Bucket="new", Key="a"))["VersionId"] == copied["VersionId"] != first
+    for _ in range(2):
+        await site.s3.call("delete_object", Bucket="new", Key="a", VersionId=first)
+    assert await site.s3.code("get_object", Bucket="new", Key="a", VersionId=first) == "NoSuchVersion"
+
+
+async def test_later_changes_follow_but_no_lock_is_weakened_and_no_own_write_deleted(site: Site) -> None:
+    versions = [await site.foreign(key, b"x", LONG_AGO_MS) for key in "abc"]
+    a, b, c = ({"Bucket": "old", "Key": key, "VersionId": one} for key, one in zip("abc", versions, strict=True))
+    await site.run()
+    await site.s3.call("put_object_tagging", **a, Tagging={"TagSet": [{"Key": "t", "Value": "2"}]})
+    await site.s3.call("put_object_retention", **b, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": SOON})
+    await site.s3.call("delete_object", **c)
+    await site.run(delete="yes")
+    assert await site.state("new") == await site.state("old")
+
+    own = await site.s3.call("put_object", Bucket="new", Key="a", Body=b"own")
+    await site.foreign("a", b"late", LONG_AGO_MS + 1)
+    await site.s3.call("delete_object", **b, BypassGovernanceRetention=True)
+    with pytest.raises(Conflict, match="'b': cannot delete a version: the version is locked"):
+        await site.run(delete="yes")
+    assert (await site.s3.call("head_object", Bucket="new", Key="a"))["VersionId"] == own["VersionId"]
+    assert len(await site.state("new")) == 4
+
+
+async def test_import_is_refused_where_versions_or_locks_would_be_lost(site: Site) -> None:
+    await site.foreign("a", b"x", LONG_AGO_MS)
+    await site.s3.call("create_bucket", Bucket="plain")
+    with pytest.raises(InvalidArgument, match="keeps none"):
+        await site.run("plain")
+    await site.s3.call("put_bucket_versioning", Bucket="plain", VersioningConfiguration={"Status": "Enabled"})
+    with pytest.raises(InvalidArgument, match="has Object Lock"):
+        await site.run("plain")
+    with pytest.raises(Unavailable, match="younger than this cluster's time"):
+        await site.foreign("a", b"x", CLOCK.unix_ms() + 60_000)
+    blind = policy(("Allow", "*", "*"), ("Deny", "GetObjectRetention", "*"))
+    await site.world.key("ann", id="blind", secret="blind-secret", policy=blind)
+    site.keys = Keys(access_key="blind", secret_key="blind-secret")
+    with pytest.raises(PermissionDenied):
+        await site.run()
+    assert await site.state("new") == []
+
+
+def test_versions_of_the_same_second_keep_their_order() -> None:
+    listed = [ListedVersion(key="k", version=name, modified_unix_ms=5_000, latest=name == "c") for name in "bca"]
+    planned = [(one.source.version, one.origin.stamp - stamp_of(5_000)) for one in plan_key(listed, [])]
+    assert planned == [("c", 2), ("b", 1), ("a", 0)]
