@@ -59,6 +59,10 @@ demo-recovery: $(READY) ## delete a cluster and restore it from its backup
 demo-attack: $(READY) ## show a cluster detecting and stopping an intruder
 	$(PY) -m perf.demos.attack
 
+demo-migrate: $(READY) ## move a MinIO server under a running application
+## needs minio and mc
+	$(PY) -m perf.demos.migrate
+
 demo-upgrade: $(READY) ## upgrade from the last release under load, and roll back
 ## writes dist/tours/upgrade.md
 	$(PY) -m perf.demos.tours.upgrade

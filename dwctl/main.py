@@ -81,7 +81,8 @@ GROUPS = {
     "policy": ("dwctl.commands.objects.policy", "Manage IAM policies: set, list, attach, detach."),
     "group": ("dwctl.commands.objects.group", "Manage groups of users: create, list, add, remove."),
     "role": ("dwctl.commands.objects.role", "Manage roles for temporary credentials (STS)."),
-    "oidc": ("dwctl.commands.objects.oidc", "Manage OpenID Connect providers: set, list, delete."),
+    "oidc": ("dwctl.commands.objects.oidc", "Manage OpenID Connect providers: set, sign-on, list, delete."),
+    "migrate": ("dwctl.commands.objects.migrate", "Move users, policies, buckets and objects from MinIO."),
     "keyring": ("dwctl.commands.net.keyring", "Manage encryption keys for data at rest."),
     "operator": ("dwctl.commands.api.operator", "Manage operators and their certificates."),
     "token": ("dwctl.commands.api.token", "Manage REST API tokens: create, list, show, revoke."),
@@ -107,6 +108,7 @@ VERBS = {
     "status": "dwctl.commands.cluster.verbs",
     "top": "dwctl.commands.features.diagnosis.top",
     "console": "dwctl.commands.api.console",
+    "login": "dwctl.commands.api.login",
     "doctor": "dwctl.commands.features.diagnosis.doctor",
     "events": "dwctl.commands.cluster.events",
     "why": "dwctl.commands.features.diagnosis.why",
@@ -118,12 +120,12 @@ VERBS = {
 HEADINGS = {
     "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
-    "Data": ("profile", "lifecycle", "storage-class", "remote", "sql"),
+    "Data": ("profile", "lifecycle", "storage-class", "remote", "migrate", "sql"),
     "Users and access": ("user", "key", "policy", "group", "role", "oidc", "access", "operator", "token", "keyring"),
     "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook"),
     "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
     "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
-    "Scripting and development": ("context", "wait", "completion", "dev"),
+    "Scripting and development": ("context", "login", "wait", "completion", "dev"),
 }
 """How `dwctl --help` lists the commands."""
 OVERVIEW = {"--help", "-h", "--version"}

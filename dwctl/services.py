@@ -20,6 +20,7 @@ if TYPE_CHECKING:
         audit_pb2_grpc,
         backups_pb2_grpc,
         browsing_pb2_grpc,
+        bucket_configuration_pb2_grpc,
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
         classes_pb2_grpc,
@@ -131,6 +132,10 @@ class Services:
     validation: cached_property[validation_pb2_grpc.ValidationStub] = _stub("validation", "ValidationStub")
     access_pb = _messages("access")
     access: cached_property[access_pb2_grpc.BucketAccessStub] = _stub("access", "BucketAccessStub")
+    configuration_pb = _messages("bucket_configuration")
+    configuration: cached_property[bucket_configuration_pb2_grpc.BucketConfigurationStub] = _stub(
+        "bucket_configuration", "BucketConfigurationStub"
+    )
     iam_pb = _messages("iam")
     iam: cached_property[iam_pb2_grpc.IamStub] = _stub("iam", "IamStub")
     devices_pb = _messages("devices")

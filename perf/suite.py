@@ -35,6 +35,7 @@ QUICK = {
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
     "split": "--objects 50_000 --seconds 4",
+    "migration": "--rounds 1",
     "migrations": "--objects 200_000",
     "groups": "--groups 50 100",
     "top": "--seconds 10",

@@ -69,6 +69,7 @@ from dwd.node.regions import NodeRegions
 from dwd.node.sharding import shard_context
 from dwd.node.storage import Storage
 from dwd.node.survival import failover_context, survival_context
+from dwd.objects.context import Context
 from dwd.objects.service import ObjectService
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.transfer.remotes import Remotes
@@ -101,6 +102,7 @@ class Background:
     healing: HealContext
     reports: NodeBlockReports
     objects: ObjectService
+    object_context: Context
     tiers: RemoteTiers
     regions: NodeRegions
     remotes: Remotes
@@ -157,6 +159,7 @@ class Background:
                 reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=objects,
+                object_context=context,
                 tiers=tiers,
                 remotes=remotes,
                 purges=PurgeRouter(topology, storage.fragments, remote),

@@ -13,6 +13,7 @@ from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
 from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.meta.client import MetaClient
+from dwd.net.keys.vault import VaultKeys
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.context import ProcessContext
 from dwd.objects.access_rules import Rules
@@ -57,7 +58,7 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
                 Context(
                     meta=meta,
                     blocks=store,
-                    keys=ObjectKeys(process.keyring, meta.view),
+                    keys=ObjectKeys(process.keyring, meta.view, VaultKeys(process.keyring, process.clock, tasks)),
                     clock=process.clock,
                     hashing=hashing,
                     tasks=tasks,

@@ -6,6 +6,7 @@ to encryption was acknowledged is encrypted: a put that began under the older se
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Protocol
@@ -28,6 +29,7 @@ from dwd.net.keys.data_keys import (
     stream_cipher,
 )
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
+from dwd.net.keys.vault import KMS_UNAVAILABLE, VaultKeys, is_in_vault
 from dwd.objects.core.packing import SEALED, PackedBlock, Packer, is_packed_type
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
@@ -60,8 +62,9 @@ class NamedKeys(Protocol):
 class ObjectKeys:
     """The keys above data keys, as this node opens them."""
 
-    def __init__(self, keyring: Keyring, named: NamedKeys) -> None:
-        """`keyring` is the cluster's."""
+    def __init__(self, keyring: Keyring, named: NamedKeys, vault: VaultKeys | None = None) -> None:
+        """`keyring` is the cluster's. Without `vault`, keys in Vault are never available."""
+        self.vault = vault
         self._buckets = OpenedKeys(keyring, purpose=BUCKET_PURPOSE)
         self._named_keys = OpenedKeys(keyring, purpose=NAMED_PURPOSE)
         self._named = named
@@ -79,7 +82,10 @@ class ObjectKeys:
             raise keyring_behind() from error
 
     def named(self, name: str) -> WrappingKey:
-        """Raises NotFound objects.no_such_named_key; PermissionDenied objects.named_key_disabled; as `bucket`."""
+        """Raises NotFound objects.no_such_named_key; PermissionDenied objects.named_key_disabled; as `bucket`.
+
+        A key in Vault raises Unavailable unless it is cached. Whoever can wait calls `load` first.
+        """
         row = self._named.named_key(name)
         if row is None:
             raise NotFound(
@@ -90,9 +96,20 @@ class ObjectKeys:
         if row.standing is not rows.Standing.ENABLED:
             raise PermissionDenied("objects.named_key_disabled", f"named key {name} is disabled")
         try:
-            return self._named_keys.open(name, row.sealed_key)
+            if not is_in_vault(row.sealed_key):
+                return self._named_keys.open(name, row.sealed_key)
+            if self.vault is None:
+                raise Unavailable(KMS_UNAVAILABLE, f"named key {name} is in Vault")
+            return self.vault.get(name, row.sealed_key)
         except VersionRefused as error:
             raise keyring_behind() from error
+
+    async def load(self, name: str) -> None:
+        """Fetches a named key if it is in Vault and not cached. `named` reports every failure."""
+        row = self._named.named_key(name) if name else None
+        if self.vault and row and row.standing is rows.Standing.ENABLED and is_in_vault(row.sealed_key):
+            with suppress(VersionRefused):
+                await self.vault.load(name, row.sealed_key)
 
 
 def keyring_behind() -> Unavailable:

@@ -5,10 +5,13 @@ The program is conda-forge's `minio-server`. It is never a dependency of this pr
 
 from __future__ import annotations
 
+import base64
 import os
 import shutil
+import subprocess
 import sys
 import time
+from collections.abc import Mapping
 
 from dwctl.dev.tls import self_signed
 from perf.harness.aims import MINIO
@@ -21,12 +24,12 @@ IN_NAMESPACE = "PERF_NAMESPACE"
 ENVIRONMENT = {
     "MINIO_ROOT_USER": ACCESS_KEY,
     "MINIO_ROOT_PASSWORD": SECRET_KEY,
-    "MINIO_STORAGE_CLASS_STANDARD": "EC:2",
     "MINIO_CI_CD": "1",  # accepts drives on the root file system
     "MINIO_UPDATE": "off",
     "MINIO_CALLHOME_ENABLE": "off",
     "MINIO_BROWSER": "off",
 }
+WITH_PARITY = {**ENVIRONMENT, "MINIO_STORAGE_CLASS_STANDARD": "EC:2"}
 
 
 def enter_namespace() -> None:
@@ -57,7 +60,7 @@ class MinIO(Peer):
         drives = [f"https://{address}{self._place(f'drive-{at}')}" for at, address in enumerate(addresses)]
         for at, address in enumerate(addresses):
             self._last = ["minio", "server", f"--address={address}", f"--certs-dir={certificates}", *drives]
-            self._spawn(f"minio-{at}", self._last, environment=ENVIRONMENT)
+            self._spawn(f"minio-{at}", self._last, environment=WITH_PARITY)
         endpoints = [f"https://{address}" for address in addresses]
         for endpoint in endpoints:
             self._answering(f"{endpoint}/minio/health/cluster", until_ok=True)
@@ -72,7 +75,7 @@ class MinIO(Peer):
         _ = self._members[-1].wait()
         shutil.rmtree(drive)
         drive.mkdir()
-        self._spawn("minio-again", self._last, environment=ENVIRONMENT)
+        self._spawn("minio-again", self._last, environment=WITH_PARITY)
         until = time.monotonic() + seconds
         while not all(one.exists() for one in parts):
             if time.monotonic() > until:
@@ -81,3 +84,60 @@ class MinIO(Peer):
         healed = [one.stat() for one in parts]
         times = [one.st_mtime for one in healed]
         return sum(one.st_size for one in healed) / (max(times) - min(times))
+
+
+class SingleMinIO(Peer):
+    """One process with one drive on loopback, as the source of a migration. `mc` knows it as "old"."""
+
+    name = MINIO
+    note = "MinIO: one process, one drive"
+
+    @staticmethod
+    def installed() -> bool:
+        return all(map(shutil.which, ("minio", "mc")))
+
+    def up(self) -> None:
+        self.folder.mkdir(parents=True, exist_ok=True)
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        key = f"key:{base64.b64encode(os.urandom(32)).decode()}"
+        command = ["minio", "server", f"--address={address}", str(self._place("drive"))]
+        self._spawn("minio", command, environment={**ENVIRONMENT, "MINIO_KMS_SECRET_KEY": key})
+        self._answering(f"http://{address}/minio/health/cluster", until_ok=True)
+        self._serving(f"http://{address}")
+
+    def mc(self, *arguments: str, **aliases: Mapping[str, str]) -> str:
+        """Runs `mc` in the folder, and returns its output. `aliases` are the S3 settings of further servers."""
+        hosts = {
+            f"MC_HOST_{alias}": s3["endpoint"].replace("//", f"//{s3['access_key']}:{s3['secret_key']}@")
+            for alias, s3 in {"old": self.s3, **aliases}.items()
+        }
+        environment = {**os.environ, **hosts, "HOME": str(self.folder), "MC_UPDATE": "off"}
+        done = subprocess.run(
+            ["mc", *arguments],
+            cwd=self.folder,
+            env=environment,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=900,
+        )
+        if done.returncode:
+            sys.exit(f"mc {arguments[0]} failed: {done.stderr}{done.stdout}")
+        return done.stdout
+
+    def add_policy(self, name: str, document: str) -> None:
+        _ = (self.folder / "policy.json").write_text(document)
+        _ = self.mc("admin", "policy", "create", "old", name, "policy.json")
+
+    def export(self) -> tuple[str, str]:
+        """Returns the paths of the exports of IAM and of the buckets."""
+        for old in self.folder.glob("old-*.zip"):
+            old.unlink()
+        for what in ("iam", "bucket"):
+            _ = self.mc("admin", "cluster", what, "export", "old")
+        return str(self.folder / "old-iam-info.zip"), str(next(self.folder.glob("old-*bucket-metadata.zip")))
+
+    def as_remote(self) -> tuple[list[str], dict[str, str]]:
+        """Returns the arguments and the environment with which dwctl adds it as the remote "minio"."""
+        keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        return ["remote", "add", "minio", "--endpoint", self.s3["endpoint"]], keys

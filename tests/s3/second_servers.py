@@ -85,7 +85,7 @@ def seaweedfs(root: Path) -> Iterator[SecondServer]:
     limits += ["-master.telemetry=false", "-s3.port.iceberg=0"]
     if b"-s3.port.lance" in subprocess.run([*command[:2], "-h"], capture_output=True, check=False, timeout=60).stderr:
         limits.append("-s3.port.lance=0")
-    with _running([*command, *limits, *listens], root / "log"):
+    with running([*command, *limits, *listens], root / "log"):
         yield _answering(SecondServer(name="seaweedfs", endpoint=f"http://127.0.0.1:{ports[3]}"))
 
 
@@ -93,7 +93,7 @@ def seaweedfs(root: Path) -> Iterator[SecondServer]:
 def moto(root: Path) -> Iterator[SecondServer]:
     """The server that stands in for AWS in others' tests."""
     (port,) = free_ports(1)
-    with _running([program("moto_server"), "-H", "127.0.0.1", "-p", str(port)], root / "log"):
+    with running([program("moto_server"), "-H", "127.0.0.1", "-p", str(port)], root / "log"):
         yield _answering(SecondServer(name="moto", endpoint=f"http://127.0.0.1:{port}"))
 
 
@@ -103,7 +103,7 @@ def minio(root: Path) -> Iterator[SecondServer]:
     (port,) = free_ports(1)
     command = [program("minio"), "server", f"--address=127.0.0.1:{port}", f"--certs-dir={root}/certs", f"{root}/data"]
     off = dict.fromkeys(("MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"), "off")
-    with _running(command, root / "log", MINIO_ROOT_USER=ACCESS_KEY, MINIO_ROOT_PASSWORD=SECRET_KEY, **off):
+    with running(command, root / "log", MINIO_ROOT_USER=ACCESS_KEY, MINIO_ROOT_PASSWORD=SECRET_KEY, **off):
         yield _answering(SecondServer(name="minio", endpoint=f"http://127.0.0.1:{port}"))
 
 
@@ -117,7 +117,7 @@ def garage(root: Path) -> Iterator[SecondServer]:
     def run(*arguments: str, check: bool = True) -> str:
         return subprocess.run([*command, *arguments], capture_output=True, text=True, check=check, timeout=60).stdout
 
-    with _running([*command, "server"], root / "log"):
+    with running([*command, "server"], root / "log"):
         until("garage has started", lambda: "HEALTHY" in run("status", check=False))
         run("layout", "assign", "-z", "here", "-c", "1G", run("node", "id", "-q").partition("@")[0])
         run("layout", "apply", "--version", "1")
@@ -157,7 +157,7 @@ def _answering(server: SecondServer) -> SecondServer:
 
 
 @contextmanager
-def _running(command: Sequence[str], log: Path, **variables: str) -> Iterator[None]:
+def running(command: Sequence[str], log: Path, **variables: str) -> Iterator[None]:
     with log.open("ab") as stream:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=stream, stderr=stream, env=os.environ | variables

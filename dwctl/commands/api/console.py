@@ -36,7 +36,7 @@ def console(
 ) -> None:
     """Print a one-time sign-in link for the web console."""
     via = via.removesuffix("/")
-    if via and not _is_origin(via):
+    if via and not is_origin(via):
         raise InvalidArgument("console.via", f"invalid origin: {via[:80]!r}", hint="use the form http://localhost:8490")
     with _client_of(node, client) as chosen:
         link = chosen.change(chosen.console.CreateLink, chosen.console_pb.CreateLinkRequest())
@@ -45,18 +45,18 @@ def console(
         {"url": url, "seconds": link.seconds, "role": link.role},
         (
             f"{url}\nOpen this link within {format_duration(link.seconds)}. It works once and signs you in with "
-            f"the role {link.role}.{_TUNNEL if _needs_tunnel(url) else ''}"
+            f"the role {link.role}.{_TUNNEL if needs_tunnel(url) else ''}"
         ),
     )
 
 
-def _is_origin(text: str) -> bool:
+def is_origin(text: str) -> bool:
     with suppress(ValueError):
         return bool(_ORIGIN.fullmatch(text) and urlsplit(text).hostname)
     return False
 
 
-def _needs_tunnel(url: str) -> bool:
+def needs_tunnel(url: str) -> bool:
     parts = urlsplit(url)
     return parts.scheme == "http" and not _LOOPBACK.fullmatch(parts.hostname or "")
 

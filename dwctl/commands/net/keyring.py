@@ -7,13 +7,18 @@ from typing import Annotated
 import typer
 
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
+from dwctl.commands.objects.oidc import read_public
+from dwctl.files import blaming
 from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import parse_duration
+from dwd.base.user_files import read_secret
 
 app = typer.Typer(no_args_is_help=True)
+VAULT_SECONDS = 45.0
 NameArgument = Annotated[str, typer.Argument(help="Key name. Clients send it as the KMS key ID.")]
 
 
@@ -43,8 +48,11 @@ def rotate(client: Client, sink: Output, flags: WaitFirstJobFlags) -> None:
 def list_(client: Client, sink: Output) -> None:
     """List the named keys."""
     found = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
-    columns = ("name", Column(name="state", is_state=True), Column(name="created", rank=2))
-    rows = [(one.name, "enabled" if one.enabled else "disabled", when(one.created_unix_ms)) for one in found]
+    columns = ("name", Column(name="state", is_state=True), Column(name="created", rank=2), "held by")
+    rows = [
+        (one.name, "enabled" if one.enabled else "disabled", when(one.created_unix_ms), one.vault or "the cluster")
+        for one in found
+    ]
     sink.table(table("named keys", columns, rows), {"named_keys": [as_document(one) for one in found]})
 
 
@@ -55,6 +63,32 @@ def create(client: Client, sink: Output, name: NameArgument) -> None:
     sink.value(
         as_document(made), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
     )
+
+
+@app.command(epilog="Example: dwctl keyring vault payroll https://vault:8200 --key transit/dwd --secret-file token")
+def vault(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    address: Annotated[str, typer.Argument(help="The address of Vault or OpenBao.")],
+    key: Annotated[str, typer.Option(metavar="MOUNT/NAME", help="The key in the transit engine.")],
+    secret_file: Annotated[
+        str, typer.Option(help="File with a token, or with the secret ID of --role-id; - reads standard input.")
+    ],
+    role_id: Annotated[str, typer.Option(help="Log in with this AppRole.")] = "",
+    namespace: Annotated[str, typer.Option(help="The Vault namespace.")] = "",
+    ca_file: Annotated[str | None, typer.Option(help="The CA of Vault's certificate, in PEM.")] = None,
+    cache: Annotated[str, typer.Option(help="How long nodes may use the key without asking Vault.")] = "5m",
+) -> None:
+    """Keep a named key in Vault: create it there, move it there, or update its credentials."""
+    request = client.keys_pb.PutVaultKeyRequest(
+        name=name, endpoint=address, key=key, role_id=role_id, namespace=namespace, authority=read_public(ca_file)
+    )
+    request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
+    with blaming(secret_file):
+        request.secret = read_secret(secret_file)
+    made = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
+    sink.value(as_document(made), f"key {name} is protected by {made.vault}; its objects need Vault from now on")
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")

@@ -10,6 +10,7 @@ from dwctl.files import blaming
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
+from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
 
 app = typer.Typer(no_args_is_help=True)
@@ -30,7 +31,7 @@ def set_(
 ) -> None:
     """Add a provider, or replace its settings. The cluster checks that it can get the provider's keys."""
     request = client.iam_pb.OidcProvider(
-        name=name, issuer=issuer, audiences=audience, authority=_read(ca_file), key_set=_read(jwks_file)
+        name=name, issuer=issuer, audiences=audience, authority=read_public(ca_file), key_set=read_public(jwks_file)
     )
     made = client.change(client.iam.PutOidcProvider, request)
     sink.value(
@@ -38,12 +39,35 @@ def set_(
     )
 
 
+@app.command("sign-on", epilog="Example: dwctl oidc sign-on corp --client-id dwd --role admin:groups=storage")
+def sign_on(
+    client: Client,
+    sink: Output,
+    name: NameArgument,
+    client_id: Annotated[str, typer.Option(help="The ID of a public client at the provider.")] = "",
+    role: Annotated[
+        list[str] | None, typer.Option(metavar="ROLE:CLAIM=PATTERN", help="Who gets an operator role; repeatable.")
+    ] = None,
+    scope: Annotated[list[str] | None, typer.Option(help="A further scope to request, such as groups.")] = None,
+    off: Annotated[bool, typer.Option("--off", help="Disable single sign-on through this provider.")] = False,
+) -> None:
+    """Let operators sign in through a provider. A change signs out everybody who came through it."""
+    if off == bool(client_id or role or scope) or not (off or (client_id and role)):
+        raise InvalidArgument("dwctl.usage", "either --client-id with --role, or --off is required", hint="see --help")
+    request = client.iam_pb.SignOn(name=name, client_id=client_id, rules=role, scopes=scope)
+    made = client.change(client.iam.SetSignOn, request)
+    enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
+    sink.value(as_document(made), f"operators cannot sign in through {name}" if off else enabled)
+
+
 @app.command("list", epilog="Example: dwctl oidc list")
 def list_(client: Client, sink: Output) -> None:
     """List providers."""
     found = client.ask(client.iam.ListOidcProviders, client.iam_pb.ListIamRequest())
-    rows = ((one.name, one.issuer, ", ".join(one.audiences)) for one in found.providers)
-    sink.table(table("providers", ("name", "issuer", "audiences"), rows), as_document(found))
+    rows = (
+        (one.name, one.issuer, ", ".join(one.audiences), ", ".join(one.sign_on.rules) or "-") for one in found.providers
+    )
+    sink.table(table("providers", ("name", "issuer", "audiences", "operators"), rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl oidc delete k8s --yes")
@@ -54,7 +78,8 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.value({"deleted": name}, f"deleted provider {name}")
 
 
-def _read(file: str | None) -> str:
+def read_public(file: str | None) -> str:
+    """Returns the certificates or public keys in a file, or nothing if none was named."""
     if file is None:
         return ""
     with blaming(file):

@@ -43,14 +43,14 @@ async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
     """Raises InvalidArgument, AlreadyExists, Busy."""
     command = CreateNamedKey(name=name, sealed_key=new_named_key(context.keyring(), name))
     await context.meta.control(command, deadline=context.deadline())
-    return await _named_key(context, name)
+    return await find_named_key(context, name)
 
 
 async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
     """Raises NotFound."""
     status = Standing.ENABLED if enabled else Standing.DISABLED
     await context.meta.control(SetNamedKeyState(name=name, standing=status), deadline=context.deadline())
-    return await _named_key(context, name)
+    return await find_named_key(context, name)
 
 
 async def warn_of_kept_data(context: AdminContext, name: str) -> str:
@@ -85,7 +85,7 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     return warning
 
 
-async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:
+async def find_named_key(context: AdminContext, name: str) -> NamedKeyRow:
     found = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
     row = next((one for one in found.keys if one.name == name), None)
     if row is None:

@@ -2,6 +2,7 @@
 
 from dwd.api.plugins.access import (
     ADMIN,
+    ADMINS,
     CONTENTS,
     EVERYBODY,
     GET_OBJECT,
@@ -70,6 +71,17 @@ BUILT_IN_SERVICES = (
         proto="access",
         build="dwd.api.admin.rpc.bucket_access:BucketAccessServicer",
         access={"ExplainAccess": READ, "ShowAccess": READ, "GetNewBuckets": READ, "SetNewBuckets": OPERATE},
+    ),
+    Service(
+        name="BucketConfiguration",
+        proto="bucket_configuration",
+        build="dwd.node.serving.bucket_configuration:servicer",
+        access={
+            "GetBucketConfiguration": READ,
+            "SetBucketConfiguration": SET_POLICY,
+            "SetBucketPolicy": Access(roles=ADMINS, effect=Effect.POLICY),
+            "CheckDocument": READ,
+        },
     ),
     Service(
         name="BucketRegions",
@@ -216,6 +228,7 @@ BUILT_IN_SERVICES = (
             "PutOidcProvider": ADMIN,
             "ListOidcProviders": READ,
             "DeleteOidcProvider": ADMIN,
+            "SetSignOn": ADMIN,
             "GetAccessKey": READ,
         },
     ),
@@ -240,6 +253,7 @@ BUILT_IN_SERVICES = (
         access={
             "KeyringStatus": STATUS,
             "CreateNamedKey": ADMIN,
+            "PutVaultKey": ADMIN,
             "SetNamedKey": ADMIN,
             "SetBucketAtRest": SET_POLICY,
             "SetDefaults": OPERATE,

@@ -45,9 +45,14 @@ def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
     raise PermissionDenied("console.host", "the console is not served under this host name", hint=hint)
 
 
+def origin(headers: Mapping[str, str], *, secure: bool) -> str:
+    """Returns the origin under which the browser has reached the console."""
+    return f"{'https' if secure else 'http'}://{headers.get('host', '')}".lower()
+
+
 def require_origin(method: str, headers: Mapping[str, str], *, secure: bool) -> None:
     """Refuses what another site makes the browser send, except for following a link. Raises PermissionDenied."""
-    own = f"{'https' if secure else 'http'}://{headers.get('host', '')}".lower()
+    own = origin(headers, secure=secure)
     foreign = headers.get("sec-fetch-site", "none") not in {"same-origin", "none"}
     if method in {"GET", "HEAD"}:
         follows_link = headers.get("sec-fetch-dest") == "document"
@@ -76,12 +81,16 @@ def cookies(headers: Mapping[str, str], name: str) -> list[str]:
     return [value for found, _, value in pairs if found == name][:COOKIES_MAX]
 
 
-def set_cookie(name: str, secret: str, *, secure: bool) -> dict[str, str]:
+def session_cookie(options: ConsoleOptions, secret: str, secure: bool) -> dict[str, str]:
+    return set_cookie(cookie_name(options, secure=secure), secret, secure=secure)
+
+
+def set_cookie(name: str, secret: str, *, secure: bool, seconds: int = 0) -> dict[str, str]:
     """Returns the header that sets the cookie, or removes it when `secret` is empty.
 
     SameSite is Lax so that the link in a notification opens its page. No GET changes anything.
     """
-    flags = ("; Secure" if secure else "") + ("" if secret else "; Max-Age=0")
+    flags = ("; Secure" if secure else "") + ("" if secret and not seconds else f"; Max-Age={seconds}")
     return {"Set-Cookie": f"{name}={secret}; Path={ROOT}; HttpOnly; SameSite=Lax{flags}"}
 
 

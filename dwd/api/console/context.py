@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import field
 
 from dwd.api.admin.rpc.handlers import Servicers
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.console.options import ConsoleOptions
 from dwd.api.console.sessions import Links, RoleOf
 from dwd.api.rest.authentication import Tokens
@@ -29,3 +30,6 @@ class ConsoleContext:
     middleware: Middleware = field(default_factory=Middleware)
     logoff_seconds: Callable[[], float] = lambda: math.inf
     """Returns the idle timeout that a compliance framework requires. It applies if it is shorter than the option."""
+    sign_on: SingleSignOn | None = None
+    token_listener: Callable[[], tuple[str, str] | None] = lambda: None
+    """Returns the address at which dwctl can use a token, and the cluster's CA certificates."""

@@ -72,8 +72,9 @@ class Frame:
             return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
         return await self._around(*viewer, title=title, content=content, cluster="", files=(), live="")
 
-    async def sign_in(self, go_to: str, error: DwError | None = None) -> Markup:
-        return await self._renderer.render(FRAME.template, "sign_in", {"go_to": go_to, "error": error})
+    async def sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
+        values = {"go_to": go_to, "providers": providers, "error": error}
+        return await self._renderer.render(FRAME.template, "sign_in", values)
 
     async def _around(self, session: Session, view: View, **values: object) -> Markup:
         below = (one for one in self._listed if one.path != ROOT and f"{view.path}/".startswith(f"{one.path}/"))

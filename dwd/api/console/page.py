@@ -29,6 +29,10 @@ class Arguments(dict[str, str]):
     def __missing__(self, name: str) -> str:
         return ""
 
+    def words(self, name: str) -> list[str]:
+        """Reads names that are separated by commas or spaces."""
+        return self[name].replace(",", " ").split()
+
     def number(self, name: str, default: int = 0) -> int:
         """Reads a whole number. Raises InvalidArgument."""
         found = parse_number(self[name]) if self[name] else default
@@ -91,6 +95,8 @@ class Done:
 
     message: str
     go_to: str = ""
+    secret: str = field(default="", repr=False)
+    """The page shows it to this person once, in its element `#secret`."""
 
 
 @frozen
@@ -117,6 +123,7 @@ class Section(Enum):
 
     WATCH = "Watch"
     DATA = "Data"
+    ACCESS = "Access"
     CLUSTER = "Cluster"
     OPERATE = "Operate"
 

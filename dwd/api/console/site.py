@@ -1,17 +1,15 @@
 """Answers the requests of browsers.
 
 A request is judged in this order: its Host, its way here, its origin, its session, and its CSRF token unless it only
-reads. Invariant: without a session there are only the static files and the sign-in page.
+reads. Invariant: without a session there are only the static files and the sign-in pages.
 Signing in goes by this node's newest copy of the control group, so it works without a quorum.
+Single sign-on needs one.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hmac
 import json
-import math
-import re
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -20,7 +18,6 @@ import structlog
 
 from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.interceptor import identify
-from dwd.api.admin.tokens import operator_role
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.formats import sentence, with_query
@@ -29,63 +26,23 @@ from dwd.api.console.live import Live
 from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
 from dwd.api.console.rendering import Renderer
+from dwd.api.console.replies import failed, html_reply, json_reply, read_form
 from dwd.api.console.rpc.api import Api
-from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Links, Session, Sessions
-from dwd.api.rest.authentication import Tokens, bearer_of, require_in_force
-from dwd.api.rest.core.problems import problem_headers, problem_of
+from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
+from dwd.api.console.sign_in_routes import SignInRoutes
+from dwd.api.rest.core.problems import problem_of
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
-from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from dwd.base.units import KIB, counted
-from dwd.base.validation.rates import Rate, Rates
-from dwd.net.keys.api_tokens import id_of
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from dwd.net.middleware.request import Effect, Request
-from dwd.net.pki.peers import Peer
 from dwd.runtime.files import Buffer
-from dwd.runtime.observability.refusals import Refusals
 
-ATTEMPTS = Rate(per_second=0.1, burst=10)
-"""Of one address, with user and key. A link cannot be guessed, and works whatever others have tried from there."""
-FORM_BYTES_MAX = 64 * KIB
-FORM_SECONDS = 10.0
 VISIT = "Visit"
-HTML = "text/html; charset=utf-8"
-_OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
 _Chunks = AsyncGenerator[Buffer | list[Buffer], None]
 _log = structlog.get_logger("dwd.console")
-
-
-class SignIn:
-    """Judges the sign-in forms of one node."""
-
-    def __init__(self, links: Links, tokens: Tokens, clock: Clock) -> None:
-        self._links = links
-        self._tokens = tokens
-        self._clock = clock
-        self._attempts = Rates(ATTEMPTS)
-
-    async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
-        """Returns the caller and the name to show. Raises Unauthenticated, PermissionDenied and Busy."""
-        if form["code"]:
-            peer = self._links.redeem(form["code"])
-            return peer, peer.name
-        if wait := math.ceil(self._attempts.take(address, self._clock.monotonic())):
-            hint = f"wait {counted(wait, 'second')}, or use a link from `dwctl console`"
-            raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
-        word, user = form["key"].strip(), form["user"].strip().encode()
-        row, _ = await self._tokens.find(id_of(word) or "", fresh=False)
-        try:
-            row = require_in_force(word, row, None, self._clock.unix_ms())
-        except Unauthenticated:
-            raise _wrong() from None
-        if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
-            raise _wrong()
-        _ = operator_role(row.role)
-        return bearer_of(row), row.name
 
 
 class Site:
@@ -96,13 +53,12 @@ class Site:
         self._clock = context.clock
         self._renderer = Renderer()
         self._frame = Frame(self._renderer, pages)
-        self._middleware, self._role_of = context.middleware, context.role_of
+        self._middleware = context.middleware
         self._api = Api(AdminInvoker(context.servicers, context.middleware, context.ensure_fresh), context.clock)
-        self._sign_in = SignIn(context.links, context.tokens, context.clock)
-        self._refusals = Refusals("console")
         self.sessions = Sessions(
             context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
         )
+        self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end)
         self.live = Live(self._frame.part, self.sessions, context.clock)
         targets: list[tuple[str, Page | TransferRoute]] = [
             (route.method, route) for page in pages for route in page.transfers
@@ -149,8 +105,8 @@ class Site:
         path, reads = head.raw_path.removesuffix("/"), head.method in {"GET", "HEAD"}
         if reads and path.startswith(STATIC):
             return self._static(path.removeprefix(STATIC))
-        if path == SIGN_IN:
-            return _html(await self._frame.sign_in(_own(head.query))) if reads else await self._begin(incoming, session)
+        if f"{path}/".startswith(f"{SIGN_IN}/"):
+            return await self._sign_in.answer(incoming, path, session)
         if session is None:
             raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
         incoming.record.caller = str(session.peer)
@@ -159,7 +115,8 @@ class Site:
             return await self._stream(incoming, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
             self._end(session, SIGNED_OUT)
-            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(incoming, "")})
+            removal = browsers.session_cookie(self._options, "", incoming.secure)
+            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **removal})
         self.sessions.touch(session)
         target, view = self._find(incoming, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, TransferRoute):
@@ -201,42 +158,16 @@ class Site:
         headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
         return Reply(headers=headers, body=file.content)
 
-    async def _begin(self, incoming: MountRequest, before: Session | None) -> Reply:
-        form = await _form(incoming)
-        request = incoming.request.next("SignIn", Effect.SIGN_IN)
-        request.credential = id_of(form["key"].strip()) or ""
-
-        async def work() -> Reply:
-            await self._middleware.screen(request)
-            peer, name = await self._sign_in.identify(form, request.address)
-            identify(request, peer, self._role_of(peer))
-            await self._middleware.admit(request)
-            secret = self.sessions.begin(peer, name)
-            return Reply(status=303, headers={"Location": _own(form), **self._cookie(incoming, secret)})
-
-        try:
-            reply = await run_request(self._middleware, request, work())
-        except DwError as error:
-            self._refusals.note(error, caller=request.address, request=request.id)
-            return _failed(incoming, error, await self._frame.sign_in(_own(form), error))
-        if before is not None:
-            self._end(before, "this browser signed in again")
-        return reply
-
     def _end(self, session: Session, why: str) -> None:
         self.sessions.end(session, why)
         self.live.stir()
-
-    def _cookie(self, incoming: MountRequest, secret: str) -> dict[str, str]:
-        name = browsers.cookie_name(self._options, secure=incoming.secure)
-        return browsers.set_cookie(name, secret, secure=incoming.secure)
 
     async def _show(self, page: Page, view: View, session: Session) -> Reply:
         values = await loaded(page.load(view)) if page.load is not None else {}
         parts = _parts(page)
         rendered = await asyncio.gather(*(self.live.first(owner, part, view) for owner, part in parts))
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
-        return _html(await self._frame.page(page, view, session, values, by_name))
+        return html_reply(await self._frame.page(page, view, session, values, by_name))
 
     async def _stream(self, incoming: MountRequest, session: Session, address: str) -> Reply:
         path, _, query = address.partition("?")
@@ -248,7 +179,7 @@ class Site:
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
     async def _act(self, page: Page, view: View, incoming: MountRequest) -> Reply:
-        form = await _form(incoming)
+        form = await read_form(incoming)
         if (action := page.actions.get(form["action"])) is None:
             raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
         try:
@@ -256,8 +187,8 @@ class Site:
         finally:  # an action that failed may have changed something too
             self._changed()
         _log.info("console action", who=str(view.peer), page=view.path, action=form["action"])
-        answer = {"message": done.message, "go_to": done.go_to}
-        return Reply(headers={"Content-Type": "application/json"}, body=json.dumps(answer).encode())
+        secret = {"secret": done.secret} if done.secret else {}
+        return json_reply({"message": done.message, "go_to": done.go_to, **secret})
 
     async def _transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
         reply = await route.handle(transfer)
@@ -286,7 +217,7 @@ class Site:
         head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
             message = " ".join(filter(None, map(sentence, (error.message, error.hint))))
-            return _failed(incoming, error, json.dumps({"message": message, "code": error.code}), "application/json")
+            return failed(incoming, error, json.dumps({"message": message, "code": error.code}), "application/json")
         if isinstance(error, Unauthenticated):
             asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
@@ -297,45 +228,8 @@ class Site:
             else None
         )
         title = problem_of(error, "", for_operator=True)["title"]
-        return _failed(incoming, error, await self._frame.error(error, title, viewer))
+        return failed(incoming, error, await self._frame.error(error, title, viewer))
 
 
 def _parts(page: Page) -> list[tuple[Page, Part]]:
     return [(FRAME, CLUSTER), *((page, part) for part in page.parts)]
-
-
-def _own(fields: Mapping[str, str]) -> str:
-    """Returns where to go after signing in, which is never outside of the console."""
-    wanted = fields.get("next", "")
-    return wanted if _OWN_ADDRESS.fullmatch(wanted) else ROOT
-
-
-def _html(page: str) -> Reply:
-    return Reply(headers={"Content-Type": HTML}, body=page.encode(errors="replace"))
-
-
-def _failed(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
-    incoming.record.error = error.code
-    problem = problem_of(error, incoming.record.request_id, for_operator=True)
-    headers = {**problem_headers(problem), "Content-Type": media_type}
-    return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
-
-
-async def _form(incoming: MountRequest) -> Arguments:
-    """Reads the fields of a form. Raises InvalidArgument."""
-    data = bytearray()
-    try:
-        async with asyncio.timeout(FORM_SECONDS):
-            while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
-                data += piece
-    except TimeoutError:
-        raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
-    if len(data) > FORM_BYTES_MAX:
-        raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
-    return Arguments(reversed(parse_query(data.decode(errors="replace"))))
-
-
-def _wrong() -> Unauthenticated:
-    """One answer for all causes, so that it tells a stranger nothing."""
-    hint = "enter the name of a valid token as the user, and its secret as the key"
-    return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

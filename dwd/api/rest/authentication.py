@@ -14,6 +14,7 @@ from dwd.api.rest.principal import Principal
 from dwd.api.s3.core.head import RequestHead
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.rows import ApiTokenRow, Standing, UserRow
 from dwd.meta.freshness import Freshness
@@ -126,7 +127,8 @@ def _require_enabled(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> Non
 
 def bearer_of(row: ApiTokenRow) -> Peer:
     """Returns the caller that the admin API sees behind a token."""
-    return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms)
+    person = row.created_by if row.created_by.startswith(SINGLE_SIGN_ON) else ""
+    return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms, person=person)
 
 
 def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, rights: Rights | None) -> Caller:

@@ -33,6 +33,7 @@ from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standi
 from dwd.meta.records import each_row
 from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
+from dwd.net.keys.vault import is_in_vault
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 from dwd.runtime.turns import in_turns
 
@@ -52,19 +53,20 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
     await meta.refresh_view(deadline=dr.deadline())
     named = await meta.read(ListNamedKeys(), deadline=dr.deadline())
     named_keys = tuple((row.name, row.standing) for row in named.keys)
+    keys = SavedControl(
+        named_keys=named_keys, vault_keys=tuple(k.name for k in named.keys if is_in_vault(k.sealed_key))
+    )
     portable, local = _settings(dr)
     if scope.bucket:
         bucket = view.bucket(scope.bucket)
         if bucket is None:
-            return SavedControl(named_keys=named_keys)
+            return keys
         owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
-        return SavedControl(
-            users=(owner,), named_keys=named_keys, buckets=(_bucket(view, bucket, portable[bucket.name]),)
-        )
+        return replace(keys, users=(owner,), buckets=(_bucket(view, bucket, portable[bucket.name]),))
     buckets = (_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
     remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
-    return SavedControl(
-        named_keys=named_keys,
+    return replace(
+        keys,
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _tokens(dr)]),
         users=tuple([user async for user in _users(dr)]),

@@ -20,7 +20,7 @@ GUESSES = frozenset(
     {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
 )
 """Clock skew, an expired link or an expired token does not count as a guess."""
-REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl"})
+REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl", "BucketConfiguration/SetBucketPolicy"})
 
 _STOPPED = counter(
     "dwd.security.stopped",

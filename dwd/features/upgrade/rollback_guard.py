@@ -16,8 +16,10 @@ from dwd.features.backup.restore import attempts
 from dwd.features.upgrade.ports import Downgrader
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
+from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.net.keys import vault
 from dwd.objects.access.document import names_sessions
 from dwd.objects.access.stored_format import POLICY
 from dwd.objects.deleted_keys import KIND as DELETED_KEYS
@@ -37,6 +39,9 @@ class RollbackGuard:
             message = f"earlier releases would ignore the access settings of {first_few(entities)}"
             hint = "delete the policies, groups, roles, providers and limited or imported keys, and reset the users"
             raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
+        if version < vault.VERSION and (keys := await self._keys_in_vault()):
+            message = f"earlier releases cannot read the objects of named keys in Vault: {first_few(keys)}"
+            raise SafetyRefused(IRREVERSIBLE, message, hint="stay on this release")
         if version >= RENEWAL_VERSION:
             return lines
         if barred := [why async for why in self._unreadable()]:
@@ -54,6 +59,10 @@ class RollbackGuard:
         if version < deleted_buckets.VERSION and self.dr.meta.view.has_records(DELETED_KEYS):
             await deleted_buckets.deleted_keys(self.dr).records.trim(0)
 
+    async def _keys_in_vault(self) -> list[str]:
+        found = await self.dr.meta.read(ListNamedKeys(), deadline=self.dr.deadline())
+        return [row.name for row in found.keys if vault.is_in_vault(row.sealed_key)]
+
     def _of_iam(self) -> list[str]:
         view = self.dr.meta.view
         policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with(POLICY)}
@@ -63,6 +72,6 @@ class RollbackGuard:
         async for key in self.dr.records(KEY_KIND, BootstrapState).each():
             if key.value.former:
                 yield "the audit log has a rotated key"
-        async for vault in self.dr.records(VAULT_KIND, ArchiveState).each():
-            if vault.value.branches:
+        async for archive in self.dr.records(VAULT_KIND, ArchiveState).each():
+            if archive.value.branches:
                 yield "the audit log archive has a new directory after a recovery or restart"

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import json
 import os
 import socket
 import ssl
@@ -20,6 +21,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import Any
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
@@ -28,6 +30,7 @@ from yarl import URL
 
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
+from dwd.net.http.sockets import is_loopback
 from dwd.net.http.tls import client_context
 
 DIAL_SECONDS = 3.0
@@ -151,6 +154,38 @@ async def requested(
 
 
 posted = partial(requested, "POST")
+
+
+async def fetch_json(
+    url: str,
+    body: bytes | None = None,
+    *,
+    headers: Mapping[str, str] | None = None,
+    reach: EgressPolicy,
+    authority: bytes,
+    seconds: float,
+    bytes_max: int,
+) -> tuple[int, dict[str, Any] | None]:
+    """Sends GET, or POST with a body. Returns the status, and the response if it is a JSON object within the limit."""
+    method, received = "GET" if body is None else "POST", bytearray()
+    async with requested(method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds) as got:
+        async for piece in got.content.iter_any():
+            received += piece
+            if len(received) > bytes_max:
+                return got.status, None
+    with suppress(ValueError, RecursionError):
+        if isinstance(document := json.loads(received), dict):
+            return got.status, document
+    return got.status, None
+
+
+def is_secure(url: str) -> bool:
+    """Returns whether nobody on the way can change what is fetched from there."""
+    with suppress(ValueError):
+        parsed = URL(url)
+        is_local = parsed.host == "localhost" or is_loopback(parsed.host or "")
+        return bool(parsed.host) and (parsed.scheme == "https" or (parsed.scheme == "http" and is_local))
+    return False
 
 
 def failure_of(error: Exception, seconds: float) -> str:

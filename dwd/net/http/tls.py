@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from functools import lru_cache
 
 from dwd.base.crypto_policy import TLS_SUITES, TLS_VERSION_MIN
+from dwd.base.errors import InvalidArgument
 from dwd.runtime import portable
 
 CONTEXTS_KEPT_MAX = 16
@@ -79,3 +80,11 @@ def _in_memory(content: bytes) -> Iterator[str]:
 
 def _no_password() -> str:
     raise ssl.SSLError(ssl.SSL_ERROR_SSL, "the key is encrypted, and dwd cannot prompt for a password")
+
+
+def require_certificates(authority: str, code: str) -> None:
+    """Raises InvalidArgument with this code unless the text is empty or has CA certificates in PEM."""
+    try:
+        _ = authority and new_client_context(authority.encode())
+    except (ssl.SSLError, ValueError):
+        raise InvalidArgument(code, "the CA file has no certificate", hint="pass it in PEM") from None

@@ -76,6 +76,8 @@ class Peer:
     expires_unix_ms: int
     key: bytes = b""
     """SHA-256 of its public key."""
+    person: str = ""
+    """Who signed in for the token, as oidc/PROVIDER/SUBJECT."""
 
     def __str__(self) -> str:
         return f"{self.kind.value}/{self.name}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from urllib.parse import urlsplit
 
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.mount import Console
 from dwd.api.console.options import ROOT, ConsoleOptions
@@ -14,6 +15,7 @@ from dwd.api.rest.authentication import ControlTokens
 from dwd.api.rest.server import RestServer
 from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
+from dwd.net.pki.trust import bundle_of
 from dwd.node.config.settings import Settings
 from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
@@ -30,6 +32,12 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
         if settings.console.url:
             return settings.console.url
         return f"{'https' if settings.tls.admin_certificate else 'http'}://{Address(host=host, port=rest.port)}"
+
+    def token_listener() -> tuple[str, str] | None:
+        if (tokens := settings.listen.tokens) is None:
+            return None
+        address = Address(host=settings.advertise.host, port=tokens.port) if tokens.is_wildcard else tokens
+        return str(address), bundle_of(meta.view.topology().authorities()).decode()
 
     context.components[Links] = links, origin
     public = urlsplit(settings.console.url).hostname or host
@@ -49,6 +57,8 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
             ensure_fresh=meta.freshness.ensure,
             middleware=context.middleware,
             logoff_seconds=partial(session_seconds_max, context),
+            sign_on=SingleSignOn(context),
+            token_listener=token_listener,
         )
     )
 

@@ -17,15 +17,13 @@ from http import HTTPStatus
 from typing import Any
 
 import jwt
-from yarl import URL
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.meta.core.control.iam.entities import AUDIENCES, AUTHORITY, ISSUER, KEYS, Attributes
-from dwd.net.http.egress import PRIVATE, EgressPolicy, requested
-from dwd.net.http.sockets import is_loopback
+from dwd.net.http.egress import PRIVATE, EgressPolicy, fetch_json, is_secure
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 FETCH_SECONDS = 5.0
@@ -130,41 +128,45 @@ async def published_keys(provider: Provider) -> tuple[PublicKey, ...]:
             if keys := _signing_keys(json.loads(provider.keys)):
                 return keys
         raise InvalidArgument("oidc.bad_keys", "the key set has no public key for signatures", hint="pass a JWKS file")
-    discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
-    if discovered.get("issuer") != provider.issuer:
-        raise _unusable(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
+    discovered = await discover(provider)
     if not (keys := _signing_keys(await _fetch(provider, str(discovered.get("jwks_uri"))))):
         raise _unusable(provider, "it has published no key for signatures")
     return keys
 
 
-def is_secure(url: str) -> bool:
-    """Returns whether nobody on the way can change what is fetched from there."""
-    with suppress(ValueError):
-        parsed = URL(url)
-        is_local = parsed.host == "localhost" or is_loopback(parsed.host or "")
-        return bool(parsed.host) and (parsed.scheme == "https" or (parsed.scheme == "http" and is_local))
-    return False
+async def discover(provider: Provider) -> Mapping[str, Any]:
+    """Returns the provider's configuration. Raises as `ask` does."""
+    discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
+    if discovered.get("issuer") != provider.issuer:
+        raise _unusable(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
+    return discovered
+
+
+async def ask(provider: Provider, url: str, form: bytes | None = None) -> tuple[int, Mapping[str, Any]]:
+    """Returns the status and the document of a response. Raises Unavailable sts.provider, with the field `why`."""
+    if not is_secure(url):
+        raise _unusable(provider, "it does not offer its keys over HTTPS")
+    try:
+        status, document = await fetch_json(
+            url,
+            form,
+            headers={"Content-Type": "application/x-www-form-urlencoded"} if form else None,
+            reach=_REACH,
+            authority=provider.authority.encode(),
+            seconds=FETCH_SECONDS,
+            bytes_max=DOCUMENT_BYTES_MAX,
+        )
+    except DwError as error:
+        raise _unusable(provider, error.message) from None
+    if status != HTTPStatus.OK and (document is None or form is None):
+        raise _unusable(provider, f"it returned status {status}")
+    if document is None:
+        raise _unusable(provider, f"its response is not a JSON object of at most {DOCUMENT_BYTES_MAX:,} bytes")
+    return status, document
 
 
 async def _fetch(provider: Provider, url: str) -> Mapping[str, Any]:
-    if not is_secure(url):
-        raise _unusable(provider, "it does not offer its keys over HTTPS")
-    received, authority = bytearray(), provider.authority.encode()
-    try:
-        async with requested("GET", url, reach=_REACH, authority=authority, seconds=FETCH_SECONDS) as answer:
-            async for piece in answer.content.iter_any():
-                received += piece
-                if len(received) > DOCUMENT_BYTES_MAX:
-                    break
-    except DwError as error:
-        raise _unusable(provider, error.message) from None
-    if answer.status != HTTPStatus.OK:
-        raise _unusable(provider, f"it returned status {answer.status}")
-    with suppress(ValueError, RecursionError):
-        if len(received) <= DOCUMENT_BYTES_MAX and isinstance(document := json.loads(received), dict):
-            return document
-    raise _unusable(provider, f"its response is not a JSON object of at most {DOCUMENT_BYTES_MAX:,} bytes")
+    return (await ask(provider, url))[1]
 
 
 def _signing_keys(key_set: object) -> tuple[PublicKey, ...]:
@@ -205,4 +207,4 @@ def _invalid(why: str) -> Unauthenticated:
 
 def _unusable(provider: Provider, why: str) -> Unavailable:
     message = f"cannot get the keys of the OIDC provider {provider.issuer}: {why}"
-    return Unavailable("sts.provider", message, hint="check the provider, and its entry in `dwctl oidc list`")
+    return Unavailable("sts.provider", message, hint="check the provider, and its entry in `dwctl oidc list`", why=why)

@@ -26,7 +26,7 @@ def _document(effect: str, *actions: str) -> str:
 
 
 BUILT_IN: Mapping[str, str] = {
-    "readonly": _document("Allow", "s3:GetBucketLocation", "s3:GetObject"),
+    "readonly": _document("Allow", "s3:GetBucketLocation", "s3:GetObject", "s3:GetObjectVersion"),
     "readwrite": _document("Allow", "s3:*"),
     "writeonly": _document("Allow", "s3:PutObject"),
 }

@@ -68,6 +68,7 @@ READ = """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
     access new-buckets; group add; group create; group remove; oidc set; policy attach; policy detach; policy set;
+    keyring vault; login; oidc sign-on;
     role create; role enable; role set; user set;
     audit anchor add; audit seal;
     backup export; backup import; backup keygen; backup repo add; backup repo schedule; backup verify;

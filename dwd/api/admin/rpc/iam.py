@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-import ssl
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import TypeVar
@@ -13,11 +12,13 @@ from typing import TypeVar
 from dwd.api.admin import iam, users
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.servicer import key_message
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.units import KIB, format_duration
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, edit_of
-from dwd.net.http.tls import new_client_context
+from dwd.net.http.tls import require_certificates
+from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, sealing_key
@@ -134,7 +135,19 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.ListOidcProvidersReply(providers=await self._all(Entity.PROVIDER, self._provider))
 
     async def DeleteOidcProvider(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        return await self._delete(Entity.PROVIDER, request.name)
+        reply = await self._delete(Entity.PROVIDER, request.name)
+        await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
+        return reply
+
+    async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
+        sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))
+        if request.client_id or request.rules:
+            await sign_on.enable(name, request.client_id, list(request.rules), list(request.scopes), by=by)
+        else:
+            _ = await iam.current(self._context, Entity.PROVIDER, name)
+            await sign_on.disable(name, by=by)
+            await self._refresh()
+        return self._provider(name)
 
     async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
         row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
@@ -209,7 +222,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     def _provider(self, name: str) -> pb.OidcProvider:
         found = self._context.meta.view.iam(Entity.PROVIDER, name)
         audiences = json.loads(found.get(entities.AUDIENCES, "[]"))
-        return pb.OidcProvider(name=name, issuer=found.get(entities.ISSUER, ""), audiences=audiences)
+        provider = pb.OidcProvider(name=name, issuer=found.get(entities.ISSUER, ""), audiences=audiences)
+        if through := SingleSignOn(self._context).providers().get(name):
+            kept = through.settings
+            provider.sign_on.CopyFrom(
+                pb.SignOn(name=name, client_id=kept.client_id, rules=kept.rules, scopes=kept.scopes)
+            )
+        return provider
 
 
 def _role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
@@ -238,10 +257,7 @@ async def _require_usable(provider: oidc.Provider) -> None:
         raise InvalidArgument(
             "oidc.too_large", "the certificates and keys are too large", hint="pass only those in use"
         )
-    try:
-        _ = provider.authority and new_client_context(provider.authority.encode())
-    except (ssl.SSLError, ValueError):
-        raise InvalidArgument("oidc.bad_authority", "the CA file has no certificate", hint="pass it in PEM") from None
+    require_certificates(provider.authority, "oidc.bad_authority")
     try:
         _ = await oidc.published_keys(provider)
     except Unavailable as error:  # a client would repeat the call

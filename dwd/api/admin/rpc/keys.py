@@ -6,9 +6,11 @@ from dwd.api.admin import keys
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import KEY_WARNINGS
 from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.api.admin.vault_keys import put_vault_key
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
+from dwd.net.keys import vault
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import keys_pb2 as pb
@@ -27,15 +29,31 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
                 pb.SealedCount(kind=kind.name.lower().replace("_", " "), version=version, count=count)
                 for (kind, version), count in sorted(counts.items())
             ],
-            named_keys=[_named_key(row) for row in named.keys],
+            named_keys=[_named_key(self._context, row) for row in named.keys],
             defaults=_defaults(self._context),
         )
 
     async def CreateNamedKey(self, request: pb.CreateNamedKeyRequest, context: Context) -> pb.NamedKey:
-        return _named_key(await keys.create_named_key(self._context, request.name))
+        return _named_key(self._context, await keys.create_named_key(self._context, request.name))
+
+    async def PutVaultKey(self, request: pb.PutVaultKeyRequest, context: Context) -> pb.NamedKey:
+        mount, _, key = request.key.rpartition("/")
+        transit = vault.Transit(
+            address=request.endpoint.removesuffix("/"),
+            mount=mount,
+            key=key,
+            secret=request.secret,
+            role_id=request.role_id,
+            namespace=request.namespace.strip("/"),
+            authority=request.authority,
+        )
+        await put_vault_key(self._context, request.name, transit, request.cache_seconds)
+        return _named_key(self._context, await keys.find_named_key(self._context, request.name))
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
-        reply = _named_key(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
+        reply = _named_key(
+            self._context, await keys.set_named_key(self._context, request.name, enabled=request.enabled)
+        )
         if not request.enabled:
             kept = await keys.warn_of_kept_data(self._context, request.name)
             others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
@@ -65,8 +83,12 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         return _defaults(self._context)
 
 
-def _named_key(row: NamedKeyRow) -> pb.NamedKey:
-    return pb.NamedKey(name=row.name, enabled=row.standing is Standing.ENABLED, created_unix_ms=stamp_ms(row.created))
+def _named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:
+    key = pb.NamedKey(name=row.name, enabled=row.standing is Standing.ENABLED, created_unix_ms=stamp_ms(row.created))
+    if vault.is_in_vault(row.sealed_key):
+        transit = vault.open_vault_key(context.keyring(), row.name, row.sealed_key).transit
+        key.vault = f"{transit.address}/{transit.mount}/{transit.key}"
+    return key
 
 
 def _defaults(context: AdminContext) -> pb.Defaults:

@@ -16,7 +16,8 @@ from dwd.blocks.reader import locations
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.context import require_object
-from dwd.objects.core.names import KEY, parse_version
+from dwd.objects.core.names import KEY
+from dwd.objects.version_ids import resolve_version
 from dwd.pb.admin.v1 import placement_pb2 as pb
 from dwd.pb.admin.v1 import placement_pb2_grpc
 
@@ -35,7 +36,8 @@ class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):
             )
         deadline = node.deadline()
         await node.objects.bucket(OPERATOR, bucket, deadline=deadline)
-        version = parse_version(request.version) if request.version else CURRENT
+        named = request.version
+        version = await resolve_version(node.meta, bucket, key, named, deadline=deadline) if named else CURRENT
         query = GetObject(bucket=bucket, key=key, offset=request.offset, limit=BLOCKS_PER_PAGE, version=version)
         answer = await node.meta.read(query, deadline=deadline)
         row = require_object(answer, bucket, key, request.version)

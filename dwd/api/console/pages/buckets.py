@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from dwd.api.console.formats import with_query
-from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.formats import url, with_query
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.lists import ROWS, if_there
 from dwd.api.console.rpc.api import Fields
 from dwd.api.s3.exchange import Reply
@@ -29,12 +29,18 @@ async def _buckets(view: View) -> Values:
     return {"rows": rows, "counted": counted, "later": later}
 
 
+async def _create(view: View, form: Arguments) -> Done:
+    fields = {name: form[name].strip() for name in ("name", "owner", "profile", "encryption")}
+    made = await view.call("Admin/CreateBucket", **fields)
+    return Done(message=f"Created bucket {made.name}.", go_to=url("buckets", made.name, "settings"))
+
+
 def _just_before(name: str) -> str:
     """Returns a text that only `name` and later names of buckets come behind."""
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~" if name[-1:] > " " and name.isascii() else name
 
 
-async def _bucket(view: View) -> Values:
+async def find_bucket(view: View) -> Values:
     """Fails for a bucket that does not exist. Whatever else is wrong, the listing says so in its place."""
     name, prefix = view.arguments["bucket"], view.arguments["prefix"]
     found = await view.look("Admin/ListBuckets", after=_just_before(name), limit=1, without_usage=True)
@@ -98,6 +104,7 @@ PAGES = (
         section=Section.DATA,
         query=("after", "from"),
         parts=(Part(name="buckets", load=_buckets, seconds=None),),
+        actions={"create": _create},
         files=("pages.css",),
     ),
     Page(
@@ -105,7 +112,7 @@ PAGES = (
         title="{bucket}",
         template="bucket.html",
         query=("prefix", "show", "after", "after_version"),
-        load=_bucket,
+        load=find_bucket,
         parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
         transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.api.console.page import Page
 from dwd.api.console.pages import (
+    bucket_settings,
     buckets,
     conflicts,
     consensus,
@@ -13,10 +14,13 @@ from dwd.api.console.pages import (
     objects,
     overview,
     placement,
+    policies,
     regions,
+    roles,
     settings,
     shards,
     topology,
+    users,
 )
 from dwd.api.points import CONSOLE_PAGES
 
@@ -24,4 +28,5 @@ from dwd.api.points import CONSOLE_PAGES
 def all_pages() -> tuple[Page, ...]:
     first = (overview, topology, buckets, objects, placement, conflicts, healing, consensus, shards, regions, jobs)
     groups = (*(module.PAGES for module in first), *CONSOLE_PAGES.all(), events.PAGES, settings.PAGES)
+    groups += (bucket_settings.PAGES, users.PAGES, policies.PAGES, roles.PAGES)
     return tuple(page for group in groups for page in group)

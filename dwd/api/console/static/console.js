@@ -32,6 +32,12 @@
     if (xhr.status >= 400) return;
     elt.reset();
     delete elt.dataset.edited;
+    if (answer.secret) {
+      const place = document.getElementById("secret");
+      place.querySelector("code").textContent = place.querySelector("button").dataset.copy = answer.secret;
+      place.hidden = false;
+      place.scrollIntoView({ block: "nearest" });
+    }
     if (answer.go_to) {
       sessionStorage.setItem("dwd-message", answer.message);
       location.assign(answer.go_to);

@@ -32,7 +32,7 @@ class ScopeWatcher:
     def __init__(self, dr: DrContext, scope: Scope, *, archiving: bool = False) -> None:
         self.control = SavedControl()
         self._dr, self._scope, self._archiving = dr, scope, archiving
-        self._keys = ObjectKeys(dr.ring, self)
+        self._keys = ObjectKeys(dr.ring, self, dr.objects.keys.vault)
         self._deleted_keys = deleted_keys(dr)
         self.revision = self._records_revision = -1
         self._latest = self.control

@@ -122,6 +122,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
         "emergency access is not restored: review its last uses in the old audit log",
     ),
     "drill.canary": LeftOut(_HISTORY.reason, "enable canaries again: `dwctl drill canary on`"),
+    "operator.sign_on": LeftOut("Operators are not restored.", "enable single sign-on again: `dwctl oidc sign-on`"),
     "operator.scope": LeftOut("Operators are not restored.", "assign scopes again to the operators that had them"),
     **dict.fromkeys(("incident.open", "incident.closed", "incident.story", "incident.count"), _EVIDENCE),
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),

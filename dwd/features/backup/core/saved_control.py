@@ -102,5 +102,7 @@ class SavedControl:
     """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
     entities: tuple[SavedEntity, ...] = ()
     """Each comes after those that it refers to."""
+    vault_keys: tuple[str, ...] = ()
+    """The named keys that Vault protected. Its address and credentials are not saved."""
     records: SavedRecords | None = None
     """A backup of one bucket has none, and neither has one that was written before dwd 1.2."""

@@ -49,6 +49,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.net.keys.vault import is_in_vault
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import FENCED
@@ -72,7 +73,13 @@ class Settings:
 
     def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, status in control.named_keys:
-            yield from self.named_key(name, status)
+            row = self._view.named_key(name)
+            is_unprotected = self.is_new(row) and not (row and is_in_vault(row.sealed_key)) and not self._spec.drill
+            if was_in_vault := name in control.vault_keys and is_unprotected:
+                self.notes.append(
+                    f"named key {name} was in Vault and is disabled: see `dwctl keyring vault` and `enable`"
+                )
+            yield from self.named_key(name, Standing.DISABLED if was_in_vault else status)
         if self.with_accounts:
             yield from self._settings(control)
             for name, settings in control.deleted_buckets:

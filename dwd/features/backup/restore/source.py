@@ -58,7 +58,7 @@ class Source:
         self.job, self.earlier = job, earlier
         self.started = self.earlier.started or started
         self._asked = started
-        self.keys = ObjectKeys(dr.ring, _EvenDisabled(dr.meta.view))
+        self.keys = ObjectKeys(dr.ring, _EvenDisabled(dr.meta.view), dr.objects.keys.vault)
         self._owners: dict[str, str] | None = None
 
     def was_running(self, at: Stamp) -> bool:

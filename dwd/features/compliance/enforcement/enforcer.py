@@ -91,7 +91,7 @@ class Enforcer:
             return None
         if request.headers.get(SIGN_IN_HEADER) == "yes":
             request.notes += "signed-in "
-            return self._sessions.sign_in(subject)
+            return self._sessions.sign_in(subject, framework)
         return self._sessions.use(subject, framework)
 
     def _decide(self, request: Request, guard: Guard, switches: Switches) -> None:

@@ -14,10 +14,12 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.frozen import frozen
+from dwd.base.ids import stamp_ms
 from dwd.base.units import format_period
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.features.compliance.settings import LOGOFF
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.records import Records
 from dwd.runtime.worker import Progress
 
@@ -59,8 +61,13 @@ class Sessions:
             return None
         return self._ask(subject, framework)
 
-    async def sign_in(self, subject: str) -> None:
-        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can mend that."""
+    async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
+        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can mend that.
+
+        Under a `framework`, the session of a single sign-on cannot begin again. Raises PermissionDenied for that.
+        """
+        if framework and self._signed_on_ms(subject) and not self._is_in_force(subject):
+            await self._ask(subject, framework)
         self._begin(subject)
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
@@ -87,7 +94,8 @@ class Sessions:
             self._begin(subject)
         elif self._used_here(subject) or self._saved(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
-            raise refusal(CheckId.LOGOFF, framework, what, hint=_AGAIN)
+            hint = "sign in again: run `dwctl login`" if self._signed_on_ms(subject) else _AGAIN
+            raise refusal(CheckId.LOGOFF, framework, what, hint=hint)
         else:
             await self.sign_in(subject)
 
@@ -107,7 +115,13 @@ class Sessions:
         return self._used_here(subject) > ended_ms or self._saved(subject) > ended_ms
 
     def _used_here(self, subject: str) -> int:
-        return self._unsaved.get(subject) or self.canaries.get(subject, 0)
+        return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._signed_on_ms(subject)
+
+    def _signed_on_ms(self, subject: str) -> int:
+        """Returns when a single sign-on yielded the token, or 0 for any other subject."""
+        kind, _, name = subject.partition("/")
+        row = self._meta.view.api_token(name) if kind == "token" else None
+        return stamp_ms(row.created) if row is not None and row.created_by.startswith(SINGLE_SIGN_ON) else 0
 
     def _saved(self, subject: str) -> int:
         return max((kept.value.at_ms for kept in self._records.known(self._meta.view, f"{subject}/")), default=0)

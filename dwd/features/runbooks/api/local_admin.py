@@ -20,6 +20,7 @@ from dwd.base.errors import NotFound, PermissionDenied
 from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import known_verbs, request_of
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
@@ -29,10 +30,10 @@ MAKERS_MAX = 16
 
 
 def person_behind(view: ControlView, name: str) -> str:
-    """Follows a token to the operator who made it, also through other tokens. Returns nothing where one is gone."""
+    """Follows a token to the person who made it, also through other tokens. Returns nothing where one is gone."""
     for _ in range(MAKERS_MAX):
         kind, _, token = name.partition("/")
-        if kind == PeerKind.OPERATOR.value:
+        if kind == PeerKind.OPERATOR.value or name.startswith(SINGLE_SIGN_ON):
             return name
         if (row := view.api_token(token)) is None:
             break

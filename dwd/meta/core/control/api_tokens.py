@@ -22,6 +22,8 @@ from dwd.meta.core.tx import At, Reader, Row, Tx, has_version, is_control
 VERSION = 6
 """The first version of the control group that has API tokens."""
 TOKENS_MAX = 10_000
+SINGLE_SIGN_ON = "oidc/"
+"""Begins `created_by` of a token that a sign-in yielded. The provider and the subject follow."""
 SCOPES_MAX = 32
 DIGEST_BYTES = 32
 PAGE_MAX = 1_000

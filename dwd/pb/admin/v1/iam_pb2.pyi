@@ -440,6 +440,7 @@ class OidcProvider(_message.Message):
     AUDIENCES_FIELD_NUMBER: _builtins.int
     AUTHORITY_FIELD_NUMBER: _builtins.int
     KEY_SET_FIELD_NUMBER: _builtins.int
+    SIGN_ON_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     issuer: _builtins.str
     """The claim iss of its tokens. Its discovery document is fetched from there."""
@@ -451,6 +452,10 @@ class OidcProvider(_message.Message):
     def audiences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """A token must name one of these in its claim aud."""
 
+    @_builtins.property
+    def sign_on(self) -> Global___SignOn:
+        """Returned if operators can sign in through the provider. Only SetSignOn changes it."""
+
     def __init__(
         self,
         *,
@@ -459,14 +464,51 @@ class OidcProvider(_message.Message):
         audiences: _abc.Iterable[_builtins.str] | None = ...,
         authority: _builtins.str = ...,
         key_set: _builtins.str = ...,
+        sign_on: Global___SignOn | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["sign_on", b"sign_on"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "key_set", b"key_set", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "key_set", b"key_set", "name", b"name", "sign_on", b"sign_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OidcProvider: _TypeAlias = OidcProvider  # noqa: Y015
+
+@_typing.final
+class SignOn(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    CLIENT_ID_FIELD_NUMBER: _builtins.int
+    RULES_FIELD_NUMBER: _builtins.int
+    SCOPES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the provider."""
+    client_id: _builtins.str
+    """A public client with PKCE. Without a client ID and rules, single sign-on is disabled."""
+    @_builtins.property
+    def rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Each has the form ROLE:CLAIM=PATTERN."""
+
+    @_builtins.property
+    def scopes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Requested in addition to openid, profile and email."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        client_id: _builtins.str = ...,
+        rules: _abc.Iterable[_builtins.str] | None = ...,
+        scopes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_id", b"client_id", "name", b"name", "rules", b"rules", "scopes", b"scopes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SignOn: _TypeAlias = SignOn  # noqa: Y015
 
 @_typing.final
 class ListOidcProvidersReply(_message.Message):

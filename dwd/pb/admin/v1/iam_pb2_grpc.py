@@ -121,6 +121,11 @@ class IamStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.FromString,
                 _registered_method=True)
+        self.SetSignOn = channel.unary_unary(
+                '/dwd.admin.v1.Iam/SetSignOn',
+                request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.SignOn.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.OidcProvider.FromString,
+                _registered_method=True)
         self.GetAccessKey = channel.unary_unary(
                 '/dwd.admin.v1.Iam/GetAccessKey',
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.GetAccessKeyRequest.SerializeToString,
@@ -251,6 +256,14 @@ class IamServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetSignOn(self, request, context):
+        """Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors:
+        InvalidArgument, NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetAccessKey(self, request, context):
         """Returns an access key with its policy, and without its secret. Errors: NotFound.
         """
@@ -345,6 +358,11 @@ def add_IamServicer_to_server(servicer, server):
                     servicer.DeleteOidcProvider,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.SerializeToString,
+            ),
+            'SetSignOn': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetSignOn,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.SignOn.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.OidcProvider.SerializeToString,
             ),
             'GetAccessKey': grpc.unary_unary_rpc_method_handler(
                     servicer.GetAccessKey,
@@ -812,6 +830,33 @@ class Iam:
             '/dwd.admin.v1.Iam/DeleteOidcProvider',
             dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
             dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetSignOn(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Iam/SetSignOn',
+            dwd_dot_admin_dot_v1_dot_iam__pb2.SignOn.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_iam__pb2.OidcProvider.FromString,
             options,
             channel_credentials,
             insecure,

@@ -68,6 +68,10 @@ class IamStub:
     """Lists the OIDC providers, without their certificates and keys."""
     DeleteOidcProvider: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]
     """Removes an OIDC provider. Errors: NotFound, Conflict (a role trusts it)."""
+    SetSignOn: _grpc.UnaryUnaryMultiCallable[_iam_pb2.SignOn, _iam_pb2.OidcProvider]
+    """Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors:
+    InvalidArgument, NotFound.
+    """
     GetAccessKey: _grpc.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
 
@@ -110,6 +114,10 @@ class IamAsyncStub(IamStub):
     """Lists the OIDC providers, without their certificates and keys."""
     DeleteOidcProvider: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]  # type: ignore[assignment]
     """Removes an OIDC provider. Errors: NotFound, Conflict (a role trusts it)."""
+    SetSignOn: _aio.UnaryUnaryMultiCallable[_iam_pb2.SignOn, _iam_pb2.OidcProvider]  # type: ignore[assignment]
+    """Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors:
+    InvalidArgument, NotFound.
+    """
     GetAccessKey: _aio.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]  # type: ignore[assignment]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
 
@@ -251,6 +259,16 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.DeleteIamReply, _abc.Awaitable[_iam_pb2.DeleteIamReply]]:
         """Removes an OIDC provider. Errors: NotFound, Conflict (a role trusts it)."""
+
+    @_abc_1.abstractmethod
+    def SetSignOn(
+        self,
+        request: _iam_pb2.SignOn,
+        context: _ServicerContext,
+    ) -> _typing.Union[_iam_pb2.OidcProvider, _abc.Awaitable[_iam_pb2.OidcProvider]]:
+        """Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors:
+        InvalidArgument, NotFound.
+        """
 
     @_abc_1.abstractmethod
     def GetAccessKey(

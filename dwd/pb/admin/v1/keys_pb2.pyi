@@ -109,6 +109,7 @@ class NamedKey(_message.Message):
     ENABLED_FIELD_NUMBER: _builtins.int
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
     WARNING_FIELD_NUMBER: _builtins.int
+    VAULT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
@@ -116,6 +117,8 @@ class NamedKey(_message.Message):
     """Set in the response to disabling the key. Describes which data may become unreadable, and where that data can still
     be read.
     """
+    vault: _builtins.str
+    """The address and the path of the transit key, if Vault protects this key."""
     def __init__(
         self,
         *,
@@ -123,16 +126,67 @@ class NamedKey(_message.Message):
         enabled: _builtins.bool = ...,
         created_unix_ms: _builtins.int = ...,
         warning: _builtins.str | None = ...,
+        vault: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_warning", b"_warning", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_vault", b"_vault", "_warning", b"_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_vault", b"_vault", "_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__vault: _TypeAlias = _typing.Literal["vault"]  # noqa: Y015
+    _WhichOneofArgType__vault: _TypeAlias = _typing.Literal["_vault", b"_vault"]  # noqa: Y015
     _WhichOneofReturnType__warning: _TypeAlias = _typing.Literal["warning"]  # noqa: Y015
     _WhichOneofArgType__warning: _TypeAlias = _typing.Literal["_warning", b"_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__vault) -> _WhichOneofReturnType__vault | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__warning) -> _WhichOneofReturnType__warning | None: ...
 
 Global___NamedKey: _TypeAlias = NamedKey  # noqa: Y015
+
+@_typing.final
+class PutVaultKeyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ENDPOINT_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    ROLE_ID_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    AUTHORITY_FIELD_NUMBER: _builtins.int
+    CACHE_SECONDS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    endpoint: _builtins.str
+    """The address of Vault or OpenBao, such as https://vault.example.com:8200."""
+    key: _builtins.str
+    """The transit key, as MOUNT/NAME."""
+    secret: _builtins.str
+    """A token, or with `role_id` the secret ID of an AppRole."""
+    role_id: _builtins.str
+    namespace: _builtins.str
+    authority: _builtins.str
+    """CA certificates in PEM, if the system's do not cover Vault."""
+    cache_seconds: _builtins.int
+    """How long a process keeps the unwrapped key. 0 means 300."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        endpoint: _builtins.str = ...,
+        key: _builtins.str = ...,
+        secret: _builtins.str = ...,
+        role_id: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        authority: _builtins.str = ...,
+        cache_seconds: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "cache_seconds", b"cache_seconds", "endpoint", b"endpoint", "key", b"key", "name", b"name", "namespace", b"namespace", "role_id", b"role_id", "secret", b"secret"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PutVaultKeyRequest: _TypeAlias = PutVaultKeyRequest  # noqa: Y015
 
 @_typing.final
 class CreateNamedKeyRequest(_message.Message):

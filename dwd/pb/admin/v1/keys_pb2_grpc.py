@@ -45,6 +45,11 @@ class KeysStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_keys__pb2.CreateNamedKeyRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.FromString,
                 _registered_method=True)
+        self.PutVaultKey = channel.unary_unary(
+                '/dwd.admin.v1.Keys/PutVaultKey',
+                request_serializer=dwd_dot_admin_dot_v1_dot_keys__pb2.PutVaultKeyRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.FromString,
+                _registered_method=True)
         self.SetNamedKey = channel.unary_unary(
                 '/dwd.admin.v1.Keys/SetNamedKey',
                 request_serializer=dwd_dot_admin_dot_v1_dot_keys__pb2.SetNamedKeyRequest.SerializeToString,
@@ -74,6 +79,14 @@ class KeysServicer:
 
     def CreateNamedKey(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PutVaultKey(self, request, context):
+        """Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument,
+        Conflict.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -110,6 +123,11 @@ def add_KeysServicer_to_server(servicer, server):
             'CreateNamedKey': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateNamedKey,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_keys__pb2.CreateNamedKeyRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.SerializeToString,
+            ),
+            'PutVaultKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.PutVaultKey,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_keys__pb2.PutVaultKeyRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.SerializeToString,
             ),
             'SetNamedKey': grpc.unary_unary_rpc_method_handler(
@@ -182,6 +200,33 @@ class Keys:
             target,
             '/dwd.admin.v1.Keys/CreateNamedKey',
             dwd_dot_admin_dot_v1_dot_keys__pb2.CreateNamedKeyRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PutVaultKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Keys/PutVaultKey',
+            dwd_dot_admin_dot_v1_dot_keys__pb2.PutVaultKeyRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_keys__pb2.NamedKey.FromString,
             options,
             channel_credentials,

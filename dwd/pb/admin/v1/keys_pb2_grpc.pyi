@@ -37,6 +37,10 @@ class KeysStub:
     def __new__(cls, channel: _aio.Channel) -> KeysAsyncStub: ...
     KeyringStatus: _grpc.UnaryUnaryMultiCallable[_keys_pb2.KeyringStatusRequest, _keys_pb2.KeyringStatusReply]
     CreateNamedKey: _grpc.UnaryUnaryMultiCallable[_keys_pb2.CreateNamedKeyRequest, _keys_pb2.NamedKey]
+    PutVaultKey: _grpc.UnaryUnaryMultiCallable[_keys_pb2.PutVaultKeyRequest, _keys_pb2.NamedKey]
+    """Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument,
+    Conflict.
+    """
     SetNamedKey: _grpc.UnaryUnaryMultiCallable[_keys_pb2.SetNamedKeyRequest, _keys_pb2.NamedKey]
     SetBucketAtRest: _grpc.UnaryUnaryMultiCallable[_keys_pb2.SetBucketAtRestRequest, _keys_pb2.BucketAtRest]
     """Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict
@@ -52,6 +56,10 @@ class KeysAsyncStub(KeysStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     KeyringStatus: _aio.UnaryUnaryMultiCallable[_keys_pb2.KeyringStatusRequest, _keys_pb2.KeyringStatusReply]  # type: ignore[assignment]
     CreateNamedKey: _aio.UnaryUnaryMultiCallable[_keys_pb2.CreateNamedKeyRequest, _keys_pb2.NamedKey]  # type: ignore[assignment]
+    PutVaultKey: _aio.UnaryUnaryMultiCallable[_keys_pb2.PutVaultKeyRequest, _keys_pb2.NamedKey]  # type: ignore[assignment]
+    """Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument,
+    Conflict.
+    """
     SetNamedKey: _aio.UnaryUnaryMultiCallable[_keys_pb2.SetNamedKeyRequest, _keys_pb2.NamedKey]  # type: ignore[assignment]
     SetBucketAtRest: _aio.UnaryUnaryMultiCallable[_keys_pb2.SetBucketAtRestRequest, _keys_pb2.BucketAtRest]  # type: ignore[assignment]
     """Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict
@@ -76,6 +84,16 @@ class KeysServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.CreateNamedKeyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.NamedKey, _abc.Awaitable[_keys_pb2.NamedKey]]: ...
+
+    @_abc_1.abstractmethod
+    def PutVaultKey(
+        self,
+        request: _keys_pb2.PutVaultKeyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_keys_pb2.NamedKey, _abc.Awaitable[_keys_pb2.NamedKey]]:
+        """Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument,
+        Conflict.
+        """
 
     @_abc_1.abstractmethod
     def SetNamedKey(

@@ -15,6 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from dwd.api.console.frame import Frame
 from dwd.api.console.page import Arguments, Page, View
 from dwd.api.console.pages import (
+    bucket_settings,
     buckets,
     conflicts,
     consensus,
@@ -23,9 +24,12 @@ from dwd.api.console.pages import (
     jobs,
     objects,
     placement,
+    policies,
     regions,
+    roles,
     settings,
     shards,
+    users,
 )
 from dwd.api.console.pages.downloads import attachment, download
 from dwd.api.console.pages.lists import ROWS
@@ -47,6 +51,7 @@ from tests.cli.samples import SampleNode
 from tests.fakes.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
+MODULES += bucket_settings, policies, roles, users
 PAGES = {page.path: page for module in (*MODULES, compliance, pages, settings, shards) for page in module.PAGES}
 del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
 MARKUP = "\"'><script>**`<script>`**"

@@ -24,7 +24,7 @@ AUDITED = frozenset(
     "reason region regions relearn_without remove_devices remove_nodes role rpo_guard s3_url schedule seen seen_etag "
     "strategy suffix tier types unset upload user value version voters zone "
     "access_key add_users audiences claims document groups issuer policies policy provider remove_users roles "
-    "users".split()
+    "client_id namespace rules scopes users".split()
 )
 AUDITED_ARGUMENTS = frozenset(
     """

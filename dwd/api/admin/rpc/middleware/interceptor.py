@@ -36,6 +36,8 @@ def identify(request: Request, peer: Peer, role: Role | None) -> None:
     request.who, request.role = str(peer), "" if role is None else role_name(role)
     request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
     request.certificate = peer.key.hex()
+    if peer.person and (note := f"person={peer.person}") not in request.notes:
+        request.notes = f"{request.notes} {note}".lstrip()
 
 
 class GrpcInterceptor:

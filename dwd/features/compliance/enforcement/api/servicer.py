@@ -26,6 +26,7 @@ from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Ho
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, unassessed
 from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, place_of
 from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.features.compliance.wiring import compliance_context
 from dwd.features.context import FeatureContext
@@ -78,7 +79,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
-        await sessions.sign_in(who)
+        await sessions.sign_in(who, switches_of(self._context.meta.view).anywhere.get(CheckId.LOGOFF))
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:

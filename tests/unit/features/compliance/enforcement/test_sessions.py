@@ -6,7 +6,10 @@ import math
 
 from dwd.base.formats.compliance import CheckId
 from dwd.features.compliance.startup import logoff_seconds
+from dwd.meta.core.control.commands import CreateApiToken
+from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.request import Effect, Interface
+from tests.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import Clinic, by_jane, by_operator
 
 
@@ -52,3 +55,18 @@ async def test_idle_token_ends_and_its_use_is_seldom_written(clinic: Clinic) -> 
     assert not await clinic.refused(by_jane(door=Interface.REST, bucket="lobby"))
     assert not await clinic.refused(by_jane(door=Interface.REST, headers={"x-dwd-sign-in": "yes"}))
     assert not await clinic.refused(by_jane(door=Interface.REST))
+
+
+async def test_single_sign_on_cannot_be_begun_again(clinic: Clinic) -> None:
+    await clinic.enable()
+    for token in ("used", "unused"):
+        fields = {"name": "ann", "role": TokenRole.ADMIN, "user": "", "scopes": (), "digest": bytes(32)}
+        command = CreateApiToken(token=token, expires_unix_ms=2**50, created_by="oidc/corp/ann", **fields)
+        await clinic.meta.control(command, deadline=soon())
+    await clinic.meta.refresh_view(deadline=soon())
+    assert not await clinic.refused(by_operator(who="token/used", credential="used"))
+    clinic.clock.advance(1_500)
+    for token in ("used", "unused"):
+        for headers in ({}, {"x-dwd-sign-in": "yes"}):
+            request = by_operator(who=f"token/{token}", credential=token, headers=headers)
+            assert await clinic.refused(request) == CheckId.LOGOFF

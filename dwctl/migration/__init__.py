@@ -1,0 +1,1 @@
+"""Moves users, policies, buckets and objects from MinIO into a cluster."""

@@ -1,0 +1,140 @@
+"""Plans the buckets of a MinIO export, with their settings."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+
+from dwctl.migration.minio_export import BUCKET_FILES
+from dwctl.migration.minio_policies import means_the_same, translate
+from dwctl.migration.plan import Plan
+
+_ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+_SUSPENDED = _ENABLED.replace("Enabled", "Suspended")
+_BOOKKEEPING = re.compile(r"<ExpiryUpdatedAt>[^<]*</ExpiryUpdatedAt>|<ExpiredObjectAllVersions>false</\w+>")
+_LIFECYCLE_EXTENSIONS = ("ExpiredObjectAllVersions", "DelMarkerExpiration", "MaxNoncurrentVersions")
+_TARGETS = {
+    "notification.xml": ("<Event>", "its notifications; configure them again with dwd's targets"),
+    "replication.xml": ("<Rule>", "its replication; see `dwctl bucket mirror` and `dwctl region`"),
+}
+
+
+class BucketPlanner:
+    """`ours` are the buckets that this migration has begun to fill."""
+
+    def __init__(self, plan: Plan, ours: set[str]) -> None:
+        self._plan, self._client, self._ours = plan, plan.client, ours
+        client = plan.client
+        self._existing = {
+            one.name: one for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+        }
+        named = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
+        self._named_keys = {one.name for one in named}
+        classes = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
+        self._classes = {one.name for one in classes.classes}
+
+    def plan(self, name: str, files: Mapping[str, str]) -> None:
+        plan, client, found = self._plan, self._client, self._existing.get(name)
+        now = client.configuration_pb.BucketConfigurationInfo(versioning="off")
+        encryption, named_key = self._encryption(name, files.get("bucket-encryption.xml", ""))
+        if found is None:
+            request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
+            plan.add("bucket", client.stub.CreateBucket, request)
+        elif found.objects and name not in self._ours:
+            plan.conflicts.append(f"bucket {name} exists and has objects; empty it, or leave it out with --bucket")
+            return
+        else:
+            now = client.ask(
+                client.configuration.GetBucketConfiguration,
+                client.configuration_pb.GetBucketConfigurationRequest(bucket=name),
+            )
+            if encryption and (found.encryption != "on" or (named_key and not found.named_key)):
+                change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
+                plan.add("bucket setting", client.keys.SetBucketAtRest, change)
+        self._versioning(name, files.get("versioning.xml", ""), now.versioning)
+        if not now.object_lock:
+            self._document(name, "object-lock", files.get("object-lock.xml", ""))
+        if not now.tagging:
+            self._document(name, "tagging", files.get("tagging.xml", ""))
+        self._policy(name, files.get("policy.json", ""), now.policy)
+        self._lifecycle(name, _BOOKKEEPING.sub("", files.get("lifecycle.xml", "")))
+        self._quota(name, files.get("quota.json", ""))
+        lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
+        plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
+
+    def _encryption(self, name: str, document: str) -> tuple[str, str]:
+        key = _element(document, "KMSMasterKeyID").removeprefix("arn:aws:kms:")
+        if key and key not in self._named_keys:
+            what = f"its KMS key; the cluster's key is used unless you first run `dwctl keyring create {key}`"
+            self._plan.omissions.append(f"bucket {name}: {what}")
+        return "on" if _element(document, "SSEAlgorithm") else "", key if key in self._named_keys else ""
+
+    def _versioning(self, name: str, document: str, now: str) -> None:
+        """A suspended bucket has versions too, so it keeps them from the start."""
+        if (status := _element(document, "Status")) and now == "off":
+            self._document(name, "versioning", _ENABLED)
+        if status == "Suspended":
+            self._document(name, "versioning", _SUSPENDED, is_final=True)
+        if "<ExcludedPrefixes>" in document or _element(document, "ExcludeFolders") == "true":
+            self._plan.notes.append(f"bucket {name} keeps versions of all keys, without MinIO's exclusions")
+
+    def _policy(self, name: str, document: str, now: str) -> None:
+        plan, client = self._plan, self._client
+        try:
+            translated = translate(json.loads(document or "{}"), of_bucket=True)
+        except (ValueError, RecursionError):
+            plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
+            return
+        plan.notes += [f"the policy of bucket {name} loses {what}" for what in translated.dropped]
+        if now and not (translated.document and means_the_same(now, translated.document)):
+            plan.conflicts.append(f"bucket {name} has another policy; remove it, or make both the same")
+        if now or not translated.document:
+            return
+        checked = plan.check("policy", translated.document, name)
+        if checked.problem:
+            plan.omissions.append(f"bucket {name}: its policy, so it is private: {checked.problem}")
+            return
+        if checked.public:
+            plan.notes.append(f"bucket {name} is public, as in MinIO")
+        if translated.denies:
+            plan.notes.append(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")
+        request = client.configuration_pb.SetBucketPolicyRequest(
+            bucket=name, document=translated.document, allow_public=checked.public
+        )
+        plan.add("bucket setting", client.configuration.SetBucketPolicy, request)
+
+    def _lifecycle(self, name: str, document: str) -> None:
+        unknown = [one for one in _LIFECYCLE_EXTENSIONS if f"<{one}>" in document]
+        unknown += sorted(set(re.findall(r"<StorageClass>([^<]*)<", document)) - self._classes)
+        if unknown:
+            self._plan.omissions.append(f"bucket {name}: its lifecycle rules, which use {', '.join(unknown)}")
+        else:
+            self._document(name, "lifecycle", document, is_final=True)
+
+    def _quota(self, name: str, document: str) -> None:
+        client = self._client
+        with suppress(ValueError, TypeError, AttributeError):
+            found = json.loads(document or "{}") or {}
+            if size := int(found.get("size") or found.get("quota") or 0):
+                request = client.lifecycle_pb.SetQuotaRequest(holder="bucket", name=name, bytes=size)
+                self._plan.add("quota", client.lifecycle.SetQuota, request, is_final=True)
+            return
+        self._plan.omissions.append(f"bucket {name}: its quota, which cannot be read")
+
+    def _document(self, name: str, kind: str, document: str, *, is_final: bool = False) -> None:
+        plan, client = self._plan, self._client
+        if not document:
+            return
+        if problem := plan.check(kind, document, name).problem:
+            plan.omissions.append(f"bucket {name}: its {kind} configuration: {problem}")
+            return
+        request = client.configuration_pb.BucketDocumentRequest(bucket=name, kind=kind, document=document)
+        plan.add("bucket setting", client.configuration.SetBucketConfiguration, request, is_final=is_final)
+
+
+def _element(document: str, name: str) -> str:
+    """MinIO writes these documents itself, so they have neither prefixes nor entities."""
+    found = re.search(rf"<{name}>([^<]*)</{name}>", document)
+    return found[1].strip() if found else ""

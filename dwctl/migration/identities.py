@@ -1,0 +1,200 @@
+"""Plans the users, keys, groups and policies of a MinIO export.
+
+Invariant: no key gets a right that it lacks in MinIO. A user who would lose a policy with a Deny is created disabled.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from dwctl.credentials import now_unix_ms
+from dwctl.migration.minio_export import IamExport, Key
+from dwctl.migration.minio_policies import means_the_same, translate
+from dwctl.migration.plan import Plan
+from dwd.base.units import first_few
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2
+
+ROOT_POLICY = "minio-root"
+_EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]}
+REFERENCES_MAX = 20
+"""A user or a group has at most so many policies, and a user so many groups."""
+
+
+class IdentityPlanner:
+    """`root` is the name of MinIO's root user, or empty."""
+
+    def __init__(self, plan: Plan, export: IamExport, root: str) -> None:
+        self._plan, self._export, self._root, self._client = plan, export, root, plan.client
+        client, everything = plan.client, plan.client.iam_pb.ListIamRequest()
+        self._users = {one.name: one for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users}
+        self._groups = {one.name: one for one in client.ask(client.iam.ListIamGroups, everything).groups}
+        self._policies = {one.name: one for one in client.ask(client.iam.ListIamPolicies, everything).policies}
+        self._holders = {key.id: key.user for user in self._users.values() for key in user.keys}
+        self._policy_names: dict[str, str] = {}
+        """The name in dwd of each policy that is carried."""
+        self._lost_denials: set[str] = set()
+        self._by_user_name: set[str] = set()
+        self._claimed: dict[tuple[str, str], str] = {}
+
+    def plan(self) -> None:
+        export = self._export
+        used = {name for names in (*export.of_users.values(), *export.of_groups.values()) for name in names}
+        for name, policy in sorted(export.policies.items()):
+            self._policy(name, policy, is_used=name in used)
+        keys = defaultdict[str, list[Key]](list)
+        for key in (*export.users, *export.service_accounts):
+            keys[key.parent].append(key)
+        groups = {name: self._group(name) for name in sorted(export.groups)}
+        for user in sorted(export.users, key=lambda one: one.id):
+            own = {name: here for name, here in groups.items() if user.id in export.groups[name].members}
+            self._user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=user.enabled)
+        if self._root in keys:
+            self._policy(ROOT_POLICY, _EVERYTHING, is_used=True)
+            self._user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)
+        for parent, orphans in sorted(keys.items()):
+            why = f"{parent} is not one of MinIO's own users; if it is the root user, pass --root"
+            self._plan.omissions.append(f"the keys {first_few([one.id for one in orphans])}: {why}")
+        known = {one.id for one in export.users}
+        outside = {*export.of_others, *export.of_groups.keys() - export.groups.keys(), *export.of_users.keys() - known}
+        if outside:
+            hint = "create roles for them with `dwctl role create`"
+            self._plan.omissions.append(f"the rights of {first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
+
+    def _policy(self, name: str, policy: object, *, is_used: bool) -> None:
+        plan, client, translated = self._plan, self._client, translate(policy)
+        if translated.dropped and is_used:
+            plan.notes.append(f"policy {name} loses {first_few(translated.dropped)}, which dwd does not have")
+        if not translated.document:
+            return
+        if problem := plan.check("iam-policy", translated.document).problem:
+            (plan.omissions if is_used else plan.notes).append(f"policy {name} cannot be honored: {problem}")
+            self._lost_denials |= {name} if translated.denies else set()
+            return
+        here = self._name("policy", name)
+        if here in self._policies and self._policies[here].built_in and not self._has(here, translated.document):
+            here = self._name("policy", name, prefix="minio-")
+        if here not in self._policies:
+            request = client.iam_pb.PutIamPolicyRequest(name=here, document=translated.document)
+            plan.add("policy", client.iam.PutIamPolicy, request)
+        elif not self._has(here, translated.document):
+            plan.conflicts.append(f"policy {here} exists with another document; delete it, or make both the same")
+        self._policy_names[name] = here
+        self._by_user_name |= {name} if "aws:user" in translated.document else set()
+
+    def _has(self, name: str, document: str) -> bool:
+        client = self._client
+        return means_the_same(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
+
+    def _group(self, name: str) -> str:
+        plan, client, here = self._plan, self._client, self._name("group", name)
+        wanted = self._carried(f"group {name}", self._policies_of_group(name))
+        if not self._export.groups[name].enabled:
+            plan.notes.append(f"group {name} is disabled, so its policies are not attached")
+        if here not in self._groups:
+            plan.add("group", client.iam.CreateIamGroup, client.iam_pb.IamGroup(name=here, policies=wanted))
+        elif set(self._groups[here].policies) != set(wanted):
+            plan.conflicts.append(f"group {here} exists with other policies; delete it, or make both the same")
+        return here
+
+    def _policies_of_group(self, name: str) -> tuple[str, ...]:
+        return self._export.of_groups.get(name, ()) if self._export.groups[name].enabled else ()
+
+    def _user(
+        self, name: str, keys: list[Key], policies: tuple[str, ...], groups: dict[str, str], *, enabled: bool
+    ) -> None:
+        plan, client, here = self._plan, self._client, self._name("user", name)
+        attached, found = self._carried(f"user {name}", policies), self._users.get(here)
+        if len(groups) > REFERENCES_MAX:
+            plan.conflicts.append(f"user {name} is in over {REFERENCES_MAX} groups; merge some in MinIO")
+        if found is None:
+            plan.add("user", client.stub.CreateUser, client.pb.CreateUserRequest(name=here, no_new_buckets=True))
+            found = client.pb.User(enabled=True, no_new_buckets=True)
+        elif not _is_migrated(found, keys, attached, groups.values()):
+            plan.conflicts.append(f"user {here} exists with other keys or more rights; delete it, or remove those")
+            return
+        held = {*policies, *(one for group in groups for one in self._policies_of_group(group))}
+        is_renamed = here != name
+        unsafe = sorted(held & self._lost_denials | (held & self._by_user_name if is_renamed else set()))
+        is_new = not any(key.id in self._holders for key in keys)
+        if unsafe and enabled:
+            why = (
+                f"policy {first_few(unsafe)} would not limit it as in MinIO; review it, then `dwctl user enable {here}`"
+            )
+            plan.omissions.append(f"user {name} is disabled, because {why}")
+        must_disable = found.enabled and (not enabled or (bool(unsafe) and is_new))
+        if must_disable or not found.no_new_buckets:
+            request = client.pb.SetUserRequest(name=here, enabled=False if must_disable else None, no_new_buckets=True)
+            plan.add("user setting", client.stub.SetUser, request)
+        for policy in sorted(set(attached) - set(found.policies)):
+            plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
+        for group in sorted(set(groups.values()) - set(found.groups)):
+            plan.add(
+                "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[here])
+            )
+        for key in keys:
+            self._key(key, here, is_renamed=is_renamed)
+
+    def _key(self, key: Key, user: str, *, is_renamed: bool) -> None:
+        plan, client, holder = self._plan, self._client, self._holders.get(key.id)
+        is_off = (not key.enabled and key.id != key.parent) or 0 < key.expires_unix_ms <= now_unix_ms() + 60_000
+        if holder is not None:
+            if holder != user:
+                plan.conflicts.append(f"key {key.id} exists, and belongs to user {holder}; delete it")
+            elif is_off and any(one.id == key.id and one.enabled for one in self._users[user].keys):
+                plan.add(
+                    "key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False)
+                )
+            return
+        if is_off:
+            plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
+            return
+        policy = "" if key.policy is None else translate(key.policy).document
+        problem = self._problem_of_field("key.id", key.id)
+        if key.policy is not None and not problem:
+            problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
+            problem = problem or (
+                "its policy depends on the user's name" if is_renamed and "aws:user" in policy else ""
+            )
+        if problem or not (8 <= len(key.secret) <= 128 and key.secret.isprintable()):
+            plan.omissions.append(f"key {key.id}: {problem or 'its secret must have 8 to 128 printable characters'}")
+            return
+        request = client.pb.CreateAccessKeyRequest(
+            user=user, id=key.id, secret=key.secret, expires_unix_ms=key.expires_unix_ms, policy=policy
+        )
+        plan.add("key", client.stub.CreateAccessKey, request)
+
+    def _problem_of_field(self, field: str, value: str) -> str:
+        client = self._client
+        return client.ask(
+            client.validation.TestField, client.validation_pb.TestFieldRequest(name=field, value=value.encode())
+        ).message
+
+    def _carried(self, holder: str, policies: Iterable[str]) -> list[str]:
+        names = sorted({self._policy_names[one] for one in policies if one in self._policy_names})
+        if len(names) > REFERENCES_MAX:
+            self._plan.conflicts.append(f"{holder} has over {REFERENCES_MAX} policies; merge some in MinIO")
+        return names
+
+    def _name(self, kind: str, name: str, *, prefix: str = "") -> str:
+        """Returns a name that dwd accepts. Key IDs do not change, so applications do not notice."""
+        spelled, others = (name.lower(), r"[^a-z0-9._@-]") if kind == "user" else (name, r"[^A-Za-z0-9._@+=-]")
+        here = re.sub(others, "-", prefix + spelled)
+        here = (here if here[:1].isalnum() else f"minio{here}")[: NAME_CHARACTERS_MAX if kind == "user" else 128]
+        if (first := self._claimed.setdefault((kind, here), name)) != name:
+            self._plan.conflicts.append(f"{kind} {first} and {kind} {name} would both be {here}; rename one in MinIO")
+        elif here != name:
+            self._plan.notes.append(f"{kind} {name} is called {here}")
+        return here
+
+
+def _is_migrated(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> bool:
+    """Returns whether an existing user can be one that an earlier run has created."""
+    shares_keys = not found.keys or not {one.id for one in found.keys}.isdisjoint(one.id for one in keys)
+    has_no_more = set(found.policies) <= set(policies) and set(found.groups) <= set(groups) and not found.roles
+    return not found.admin and shares_keys and has_no_more

@@ -1,0 +1,169 @@
+"""Reads the archives that `mc admin cluster iam export` and `mc admin cluster bucket export` write.
+
+Source: MinIO's handlers ExportIAM and ExportBucketMetadataHandler, as of its release of 2025-01-20.
+"""
+
+from __future__ import annotations
+
+import json
+import zipfile
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import field
+from datetime import datetime
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from dwctl.files import blaming
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.units import MIB, format_bytes
+from dwd.base.user_files import decode, read_text
+
+BYTES_MAX = 256 * MIB
+"""Of all files in one export, unpacked."""
+BUCKET_FILES = frozenset(
+    {
+        "bucket-encryption.xml",
+        "bucket-targets.json",
+        "lifecycle.xml",
+        "notification.xml",
+        "object-lock.xml",
+        "policy.json",
+        "quota.json",
+        "replication.xml",
+        "tagging.xml",
+        "versioning.xml",
+    }
+)
+
+
+@frozen
+class Key:
+    """A user's own credentials, or a service account of the user `parent`. `policy` limits a service account."""
+
+    id: str
+    secret: str = field(repr=False)
+    parent: str
+    enabled: bool
+    expires_unix_ms: int = 0
+    policy: object = None
+
+
+@frozen
+class Group:
+    members: tuple[str, ...]
+    enabled: bool
+
+
+@frozen
+class IamExport:
+    """The three mappings give the names of policies. `of_others` is for users of LDAP and OIDC."""
+
+    users: tuple[Key, ...]
+    service_accounts: tuple[Key, ...]
+    groups: Mapping[str, Group]
+    policies: Mapping[str, object]
+    of_users: Mapping[str, tuple[str, ...]]
+    of_groups: Mapping[str, tuple[str, ...]]
+    of_others: Mapping[str, tuple[str, ...]]
+
+
+def read_iam(path: Path) -> IamExport:
+    """Raises InvalidArgument."""
+    with _understood(path, "mc admin cluster iam export"):
+        files = {name.name: text for name, text in _files(path).items()}
+
+        def entries(name: str) -> dict[str, Any]:
+            return dict(json.loads(files[f"{name}.json"]) or {})
+
+        def mappings(name: str) -> dict[str, tuple[str, ...]]:
+            listed = {who: one["policy"].split(",") for who, one in entries(name).items()}
+            return {who: names for who, each in listed.items() if (names := tuple(filter(None, map(str.strip, each))))}
+
+        return IamExport(
+            users=tuple(
+                Key(id=name, secret=_text(one["secretKey"]), parent=name, enabled=one["status"] == "enabled")
+                for name, one in entries("users").items()
+            ),
+            service_accounts=tuple(_service_account(name, one) for name, one in entries("svcaccts").items()),
+            groups={
+                name: Group(members=tuple(map(_text, one.get("members") or ())), enabled=one["status"] != "disabled")
+                for name, one in entries("groups").items()
+            },
+            policies=entries("policies"),
+            of_users=mappings("user_mappings"),
+            of_groups=mappings("group_mappings"),
+            of_others=mappings("stsuser_mappings") if "stsuser_mappings.json" in files else {},
+        )
+
+
+def read_buckets(path: Path) -> dict[str, dict[str, str]]:
+    """Returns the text of each bucket's files, by their names. Raises InvalidArgument."""
+    buckets: dict[str, dict[str, str]] = {}
+    with _understood(path, "mc admin cluster bucket export"):
+        for name, text in sorted(_files(path).items()):
+            buckets.setdefault(name.parent.name, {})[name.name] = text
+        buckets = {name: files for name, files in buckets.items() if name and not BUCKET_FILES.isdisjoint(files)}
+        if not buckets:
+            raise KeyError("a bucket")
+    return buckets
+
+
+def _service_account(name: str, found: Mapping[str, Any]) -> Key:
+    ends = datetime.fromisoformat(found["expiration"]) if found.get("expiration") else None
+    policy = found.get("sessionPolicy")
+    is_limited = (found.get("claims") or {}).get("sa-policy") == "embedded-policy" or (policy or {}).get("Statement")
+    return Key(
+        id=name,
+        secret=_text(found["secretKey"]),
+        parent=_text(found["parent"]),
+        enabled=found["status"] in {"on", "enabled", ""},
+        expires_unix_ms=int(ends.timestamp() * 1_000) if ends and ends.year > 1970 else 0,
+        policy=(policy or {}) if is_limited else None,
+    )
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError("a name or secret is not text")
+    return value
+
+
+def _files(path: Path) -> dict[PurePosixPath, str]:
+    """Also takes an export that was unpacked, or packed again with a folder around it."""
+    if path.is_dir():
+        found = {PurePosixPath(one): one for one in path.resolve().rglob("*") if one.is_file()}
+        _require_small(sum(one.stat().st_size for one in found.values()))
+        return {name: read_text(one, bytes_max=BYTES_MAX) for name, one in found.items() if _is_content(name)}
+    with zipfile.ZipFile(path) as archive:
+        members = {PurePosixPath(one.filename.replace("\\", "/")): one for one in archive.infolist()}
+        _require_small(sum(one.file_size for one in members.values()))
+        return {name: decode(archive.read(one)) for name, one in members.items() if _is_content(name)}
+
+
+def _is_content(name: PurePosixPath) -> bool:
+    return name.suffix in {".json", ".xml"} and not name.name.startswith(".")
+
+
+def _require_small(size: int) -> None:
+    if size > BYTES_MAX:
+        raise InvalidArgument("migrate.export", f"an export can hold at most {format_bytes(BYTES_MAX)}")
+
+
+@contextmanager
+def _understood(path: Path, command: str) -> Iterator[None]:
+    """The message never quotes the export, which holds secrets."""
+    try:
+        with blaming(path):
+            yield
+    except KeyError as error:
+        why = f"it lacks {error.args[0]}"
+    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError):
+        why = "it is not a ZIP archive, or is damaged or encrypted"
+    except (ValueError, TypeError, AttributeError, OverflowError):
+        why = "one of its files has an unknown form"
+    else:
+        return
+    raise InvalidArgument("migrate.export", f"cannot read {path}: {why}", hint=f"create it with `{command} ALIAS`")

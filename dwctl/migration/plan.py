@@ -1,0 +1,53 @@
+"""What a migration would change, and what it cannot carry."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from dwctl.session import Client
+from dwd.base.units import counted
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
+
+
+@dataclass(slots=True)
+class Plan:
+    """Steps are planned only for what is missing, so a migration that was interrupted can be planned again."""
+
+    client: Client
+    steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
+    """Each has a noun for what it adds. Their order keeps a key from ever having more rights than it should."""
+    final_steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
+    """These wait until all objects are here, because they would delete or refuse some."""
+    notes: list[str] = field(default_factory=list)
+    omissions: list[str] = field(default_factory=list)
+    """What is not carried. The operator has to accept these."""
+    conflicts: list[str] = field(default_factory=list)
+    """What the cluster already has in another form. These stop the migration."""
+
+    def add(self, noun: str, method: Callable[..., Any], request: object, *, is_final: bool = False) -> None:
+        (self.final_steps if is_final else self.steps).append((noun, partial(self.client.change, method, request)))
+
+    def check(self, kind: str, document: str, bucket: str = "") -> CheckDocumentReply:
+        """Asks the cluster whether it would accept a document."""
+        request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
+        return self.client.ask(self.client.configuration.CheckDocument, request)
+
+    def additions(self) -> Counter[str]:
+        return Counter(noun for noun, _ in self.steps)
+
+    def lines(self) -> list[str]:
+        added = [
+            counted(count, noun, noun.replace("policy", "policie") + "s") for noun, count in self.additions().items()
+        ]
+        return [
+            f"add {', '.join(added)}" if added else "nothing to add: the users, policies and buckets are here",
+            *(f"note: {one}" for one in self.notes),
+            *(f"NOT CARRIED: {one}" for one in self.omissions),
+            *(f"CONFLICT: {one}" for one in self.conflicts),
+        ]

@@ -1,0 +1,92 @@
+"""Runs the jobs that copy the objects of a migration. They live in the cluster, so they outlast dwctl."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from dwctl.jobs import follow_job, given, require_done, start_job
+from dwctl.output import Output
+from dwctl.session import Client
+from dwd.base.errors import DwError, OutcomeUnknown
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import jobs_pb2
+
+IMPORT, MIRROR = "bucket.import", "bucket.mirror"
+MIRRORS_MAX = 40
+"""A cluster runs at most 64 jobs, and needs some for itself."""
+IMPORTS_AT_ONCE = 4
+
+
+class Transfers:
+    """`results` has the conclusion of each bucket's import, and `failures` its error."""
+
+    def __init__(self, client: Client, sink: Output, remote: str, *, rate: str) -> None:
+        self._client, self._sink, self._remote, self._rate = client, sink, remote, rate
+        self.results: dict[str, str] = {}
+        self.failures: dict[str, str] = {}
+
+    def begun(self) -> set[str]:
+        """Returns the buckets that a job has filled from this remote, as far as the cluster remembers."""
+        return {job.arguments["here"] for kind in (IMPORT, MIRROR) for job in self._jobs(kind, over=True)}
+
+    def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
+        """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room."""
+        mirrored = {job.arguments["here"] for job in self._jobs(MIRROR, over=False)}
+        left = []
+        for bucket in self._import([one for one in buckets if one not in mirrored], is_final=False):
+            if len(mirrored) < MIRRORS_MAX:
+                _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
+                mirrored.add(bucket)
+            else:
+                left.append(bucket)
+        return left
+
+    def finish(self, buckets: Sequence[str]) -> None:
+        """Ends the mirrors, and copies until a whole pass finds no difference."""
+        client = self._client
+        jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind, over=False))
+        running = [job.job for job in jobs if job.arguments["here"] in buckets]
+        for job in running:
+            _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
+        for job in running:
+            _ = follow_job(client, self._sink, job)
+        _ = list(self._import(buckets, is_final=True))
+
+    def _import(self, buckets: Sequence[str], *, is_final: bool) -> Iterator[str]:
+        """Yields each bucket that was copied whole. One that fails does not stop the others."""
+        for first in range(0, len(buckets), IMPORTS_AT_ONCE):
+            started = {}
+            for bucket in buckets[first : first + IMPORTS_AT_ONCE]:
+                try:
+                    started[bucket] = self._start(IMPORT, bucket, delete="yes" if is_final else "")
+                except OutcomeUnknown:
+                    raise
+                except DwError as error:
+                    self.failures[bucket] = error.message
+            for bucket, job in started.items():
+                self._sink.note(f"bucket {bucket}: {job}")
+                ended = follow_job(self._client, self._sink, job)
+                try:
+                    require_done(ended)
+                except DwError as error:
+                    self.failures[bucket] = error.message
+                else:
+                    self.results[bucket] = ended.result
+                    yield bucket
+
+    def _start(self, kind: str, bucket: str, **more: str) -> str:
+        arguments = given(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
+        return start_job(self._client, self._sink, kind, arguments)
+
+    def _jobs(self, kind: str, *, over: bool) -> Iterator[jobs_pb2.JobInfo]:
+        client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind, over=over)
+        while True:
+            page = client.ask(client.jobs.ListJobs, request)
+            for job in page.jobs:
+                if job.arguments.get("remote") == self._remote and job.arguments.get("versions") == "yes":
+                    yield job
+            if not (page.more and page.jobs):
+                return
+            request.before = page.jobs[-1].job

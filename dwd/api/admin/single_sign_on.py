@@ -1,0 +1,154 @@
+"""Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts a working day.
+
+Providers replicate between regions, but who may operate a region does not. So the settings are records of this region,
+and they hold only for the issuer that the provider had when they were made.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.api.admin import iam
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.tokens import ROLES, list_tokens, revoke_token, state_of
+from dwd.api.admin.version_wait import propose
+from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
+from dwd.base.frozen import frozen
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
+from dwd.meta.core.control.commands import CreateApiToken
+from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, Entity
+from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
+from dwd.meta.records import Records
+from dwd.net.keys.api_tokens import new_api_token
+from dwd.objects.iam.issuer import meets
+from dwd.objects.iam.oidc import Claims, Provider
+
+KIND = "operator.sign_on"
+SIGNED_IN_SECONDS = 8 * 3_600
+TOKENS_PER_PERSON_MAX = 16
+RULES_MAX, RULE_CHARACTERS_MAX, SUBJECT_CHARACTERS_MAX = 50, 512, 255
+RANKED_ROLES = ("admin", "operator", "backup", "auditor")
+_log = structlog.get_logger("dwd.admin")
+
+
+@frozen
+class SignOn:
+    """`rules` have the form ROLE:CLAIM=PATTERN. Whoever matches several gets the role with the most rights."""
+
+    issuer: str
+    client_id: str
+    rules: tuple[str, ...]
+    scopes: tuple[str, ...] = ()
+
+
+@frozen
+class SignOnProvider:
+    name: str
+    settings: SignOn
+    provider: Provider
+
+
+class SingleSignOn:
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._records = Records(KIND, SignOn, meta=context.meta, clock=context.clock)
+
+    def providers(self) -> dict[str, SignOnProvider]:
+        """Returns those that operators can use now, by this node's copy of the control group."""
+        view, found = self._context.meta.view, {}
+        for kept in self._records.known(view) if view.topology_or_none() is not None else ():
+            attributes, settings = view.iam(Entity.PROVIDER, kept.name), kept.value
+            if attributes.get(ISSUER) == settings.issuer:
+                authority = attributes.get(AUTHORITY, "")
+                provider = Provider(issuer=settings.issuer, audiences=(settings.client_id,), authority=authority)
+                found[kept.name] = SignOnProvider(name=kept.name, settings=settings, provider=provider)
+        return found
+
+    def provider(self, name: str) -> SignOnProvider:
+        """An empty name stands for the only one. Raises NotFound."""
+        known = self.providers()
+        if found := known.get(name or (next(iter(known)) if len(known) == 1 else "")):
+            return found
+        hint = f"choose a provider: {', '.join(known)}" if known else "an admin can enable it: `dwctl oidc sign-on`"
+        raise NotFound("sign_on.no_provider", "single sign-on is not enabled for that provider", hint=hint)
+
+    async def enable(self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str) -> None:
+        """New settings sign out everybody who came through the provider. Raises InvalidArgument, NotFound."""
+        _check(client_id, rules, scopes)
+        issuer = (await iam.current(self._context, Entity.PROVIDER, name))[ISSUER]
+        settings = SignOn(issuer=issuer, client_id=client_id, rules=tuple(rules), scopes=tuple(scopes))
+        if (old := await self._records.find(name)) is None or old.value != settings:
+            await self.disable(name, by=by)
+            _ = await self._records.put(name, settings)
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+
+    async def disable(self, name: str, *, by: str) -> None:
+        """Also revokes the provider's tokens."""
+        _ = await self._records.remove(name)
+        for row in await self._active_tokens():
+            if row.created_by.startswith(f"{SINGLE_SIGN_ON}{name}/"):
+                _ = await revoke_token(self._context, row.token, by=by)
+
+    async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
+        """Returns the token for verified claims, and its secret. Raises PermissionDenied."""
+        context, subject, role = self._context, str(claims["sub"]), _role_of(claims, through.settings.rules)
+        if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
+            raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
+        person, made = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
+        own = sorted((row for row in await self._active_tokens() if row.created_by == person), key=lambda r: -r.created)
+        for row in own[TOKENS_PER_PERSON_MAX - 1 :]:
+            _ = await revoke_token(context, row.token, by=person)
+        command = CreateApiToken(
+            token=made.id,
+            name=_shown_name(claims),
+            role=role,
+            user="",
+            scopes=(),
+            digest=made.digest,
+            expires_unix_ms=context.clock.unix_ms() + SIGNED_IN_SECONDS * 1_000,
+            created_by=person,
+        )
+        await propose(context, command, deadline=context.deadline())
+        await context.meta.refresh_view(deadline=context.deadline())
+        if self.providers().get(through.name) != through or (token := context.meta.view.api_token(made.id)) is None:
+            _ = await revoke_token(context, made.id, by=person)
+            raise PermissionDenied("sign_on.changed", "single sign-on was reconfigured", hint="sign in again")
+        _log.warning("operator signed in", id=made.id, role=role.name.lower(), person=person)
+        return token, made.word
+
+    async def _active_tokens(self) -> list[ApiTokenRow]:
+        now_ms = self._context.clock.unix_ms()
+        return [row for row in await list_tokens(self._context) if state_of(row, now_ms) == "active"]
+
+
+def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
+    """An email address counts only if the provider has verified it."""
+    trusted = claims if claims.get("email_verified") in (True, "true") else {**claims, "email": None}
+    matched = {role for role, claim, pattern in map(_parts, rules) if meets(trusted, {claim: [pattern]})}
+    if best := next((role for role in RANKED_ROLES if role in matched), None):
+        return ROLES[best]
+    hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"
+    raise PermissionDenied("sign_on.no_role", f"{_shown_name(claims)} has no operator role", hint=hint)
+
+
+def _shown_name(claims: Claims) -> str:
+    names = (claims.get(one) for one in ("preferred_username", "email", "sub"))
+    return next((one for one in names if isinstance(one, str) and one and one.isprintable()), "?")[:NAME_CHARACTERS_MAX]
+
+
+def _parts(rule: str) -> tuple[str, str, str]:
+    role, _, condition = rule.partition(":")
+    claim, _, pattern = condition.partition("=")
+    return role, claim, pattern
+
+
+def _check(client_id: str, rules: list[str], scopes: list[str]) -> None:
+    texts = [client_id, *rules, *scopes]
+    if not rules or len(texts) > RULES_MAX or not all(0 < len(one) <= RULE_CHARACTERS_MAX for one in texts):
+        message = f"a client ID and at least one rule are required, with at most {RULES_MAX} values in all"
+        raise InvalidArgument("sign_on.arguments", message, hint="pass --client-id and --role")
+    for rule in rules:
+        if not all(parts := _parts(rule)) or parts[0] not in RANKED_ROLES:
+            hint = f"use the form ROLE:CLAIM=PATTERN, with one of the roles {', '.join(RANKED_ROLES)}"
+            raise InvalidArgument("sign_on.arguments", f"invalid rule: {rule[:64]!r}", hint=hint)

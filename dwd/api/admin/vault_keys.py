@@ -1,0 +1,80 @@
+"""Puts a named key under the protection of Vault, or changes how Vault is reached."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from yarl import URL
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.json_form import to_json
+from dwd.base.units import DAY_SECONDS, KIB
+from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.commands import CreateNamedKey, RewrapBoxes
+from dwd.meta.core.control.rows import BoxChange, BoxKind, NamedKeyRow
+from dwd.net.http.egress import is_secure
+from dwd.net.http.tls import require_certificates
+from dwd.net.keys import vault
+from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+
+CACHE_SECONDS_MIN, CACHE_SECONDS_DEFAULT, CACHE_SECONDS_MAX = 5, 300, DAY_SECONDS
+AUTHORITY_CHARACTERS_MAX = 32 * KIB
+_SEGMENT = r"[\w][\w.@-]{0,127}"
+_PATH = re.compile(rf"{_SEGMENT}(/{_SEGMENT}){{0,7}}", re.ASCII)
+_WORD = re.compile(r"[!-~]{1,4096}")
+
+
+async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit, cache_seconds: int) -> None:
+    """Creates the key, or wraps the existing one anew. Raises InvalidArgument, Conflict."""
+    if context.meta.version(CONTROL_GROUP) < vault.VERSION:
+        raise too_early("keeping keys in Vault", vault.VERSION)
+    _check(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)
+    await context.meta.refresh_view(deadline=context.deadline())
+    row = context.meta.view.named_key(name)
+    try:
+        key = new_key() if row is None else await _material(context, row, transit)
+        wrapped = await vault.wrap(transit, key, cache_seconds=cache_seconds)
+    except Unavailable as error:  # a client would repeat the call
+        hint = "check the address and the credentials, whose policy must allow encrypt and decrypt"
+        raise InvalidArgument("vault.unusable", error.message, hint=hint) from None
+    box = OpenedKeys(context.keyring(), purpose=NAMED_PURPOSE).seal(name, to_json(wrapped))
+    if row is None:
+        _ = await context.meta.control(CreateNamedKey(name=name, sealed_key=box), deadline=context.deadline())
+        return
+    change = BoxChange(kind=BoxKind.NAMED_KEY, name=name, old=row.sealed_key, new=box)
+    if not (await context.meta.control(RewrapBoxes(boxes=(change,)), deadline=context.deadline())).count:
+        raise Conflict("vault.key_changed", f"named key {name} was changed meanwhile", hint="run the command again")
+
+
+async def _material(context: AdminContext, row: NamedKeyRow, transit: vault.Transit) -> bytes:
+    """Tries the new connection first, because the old credentials may have expired."""
+    if not vault.is_in_vault(row.sealed_key):
+        return context.keyring().for_purpose(NAMED_PURPOSE).open(row.sealed_key, context=row.name.encode())
+    old = vault.open_vault_key(context.keyring(), row.name, row.sealed_key)
+    try:
+        return await vault.unwrap(replace(old, transit=transit))
+    except Unavailable as error:
+        try:
+            return await vault.unwrap(old)
+        except Unavailable:
+            raise error from None
+
+
+def _check(transit: vault.Transit, cache_seconds: int) -> None:
+    def require(holds: object, message: str, hint: str) -> None:
+        if not holds:
+            raise InvalidArgument("vault.arguments", message, hint=hint)
+
+    is_origin = is_secure(transit.address) and str(URL(transit.address).origin()) == str(URL(transit.address))
+    require(is_origin, "the address of Vault must be an HTTPS origin", "use the form https://vault.example.com:8200")
+    paths = transit.mount, transit.key, transit.namespace or "root"
+    require(all(map(_PATH.fullmatch, paths)), "invalid transit key or namespace", "use the form MOUNT/NAME")
+    words = transit.secret, transit.role_id or "none"
+    require(all(map(_WORD.fullmatch, words)), "the token or secret ID is missing or invalid", "check the file")
+    require(len(transit.authority) <= AUTHORITY_CHARACTERS_MAX, "the CA file is too large", "pass only Vault's CA")
+    is_in_range = CACHE_SECONDS_MIN <= cache_seconds <= CACHE_SECONDS_MAX
+    require(is_in_range, f"a key can be cached from {CACHE_SECONDS_MIN} s to one day", "choose a time in that range")
+    require_certificates(transit.authority, "vault.arguments")

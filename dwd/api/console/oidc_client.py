@@ -1,0 +1,153 @@
+"""Asks an OIDC provider who is signing in, as a public client with PKCE. It keeps nothing between the steps.
+
+Whoever signs in holds one random `verifier`, in a cookie or in dwctl. State, nonce and challenge are derived from it.
+
+Source: OpenID Connect Core 1.0, section 3.1; RFC 7636; RFC 8628; RFC 9700.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import urlencode
+
+from yarl import URL
+
+from dwd.api.admin.single_sign_on import SignOnProvider
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unauthenticated, Unavailable
+from dwd.net.http.egress import is_secure
+from dwd.objects.iam import oidc
+
+SCOPES = ("openid", "profile", "email")
+DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
+WAITING = frozenset({"authorization_pending", "slow_down"})
+RECENT_SECONDS = 120
+"""Under a framework with automatic logoff, the person must have proved who they are this recently."""
+DISCOVERY_SECONDS = 60.0
+AGAIN = "sign in again"
+
+
+class OidcClient:
+    """Its methods raise Unavailable if the provider cannot be used, and Unauthenticated if it refuses."""
+
+    def __init__(self, clock: Clock, must_be_recent: Callable[[], bool]) -> None:
+        self._clock, self._must_be_recent = clock, must_be_recent
+        self._verifier = oidc.TokenVerifier(clock)
+        self._discovered: tuple[oidc.Provider, float, Mapping[str, Any]] | None = None
+
+    async def authorization_url(self, through: SignOnProvider, verifier: str, redirect_uri: str) -> str:
+        query = self._request(through, verifier) | {
+            "response_type": "code",
+            "redirect_uri": redirect_uri,
+            "state": _derived(verifier, "state"),
+            "nonce": _derived(verifier, "nonce"),
+        }
+        return str(URL(await self._endpoint(through, "authorization_endpoint")).update_query(query))
+
+    async def redeem(
+        self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
+    ) -> oidc.Claims:
+        """Takes the query with which the provider has sent the browser back."""
+        if not verifier or not _equal(answer.get("state"), _derived(verifier, "state")):
+            raise _refused("this sign-in was not started in this browser, or took too long")
+        if answer.get("iss", through.provider.issuer) != through.provider.issuer:
+            raise _refused("the response comes from another provider")
+        if "code" not in answer:
+            raise _refused(f"the provider refused the sign-in: {_error_of(answer)}")
+        grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
+        claims = await self._claims(through, await self._tokens(through, verifier, grant))
+        if not _equal(claims.get("nonce"), _derived(verifier, "nonce")):
+            raise _refused("the ID token belongs to another sign-in")
+        return claims
+
+    async def begin_device(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
+        """Returns the provider's device authorization response."""
+        url = await self._endpoint(through, "device_authorization_endpoint")
+        status, answer = await self._post(through, url, self._request(through, verifier))
+        texts = [answer.get(name) for name in ("device_code", "user_code", "verification_uri")]
+        if status != HTTPStatus.OK or not all(isinstance(one, str) and one for one in texts):
+            raise _unusable(through, f"it refused the device flow: {_error_of(answer)}")
+        return answer
+
+    async def poll_device(self, through: SignOnProvider, verifier: str, device_code: str) -> oidc.Claims | str:
+        """Returns one of WAITING until the person has signed in."""
+        tokens = await self._tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
+        return error if (error := _error_of(tokens)) in WAITING else await self._claims(through, tokens)
+
+    def _request(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
+        return {
+            "client_id": through.settings.client_id,
+            "scope": " ".join(dict.fromkeys((*SCOPES, *through.settings.scopes))),
+            "code_challenge": _derived(verifier),
+            "code_challenge_method": "S256",
+            **({"max_age": "0"} if self._must_be_recent() else {}),
+        }
+
+    async def _tokens(self, through: SignOnProvider, verifier: str, grant: Mapping[str, str]) -> Mapping[str, Any]:
+        form = {**grant, "client_id": through.settings.client_id, "code_verifier": verifier}
+        status, answer = await self._post(through, await self._endpoint(through, "token_endpoint"), form)
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise _unusable(through, f"it returned status {status}")
+        return answer
+
+    async def _claims(self, through: SignOnProvider, tokens: Mapping[str, Any]) -> oidc.Claims:
+        if not isinstance(token := tokens.get("id_token"), str):
+            raise _refused(f"the provider issued no ID token: {_error_of(tokens)}")
+        try:
+            claims = await self._verifier.verify(through.provider, token)
+        except Unavailable:
+            raise
+        except DwError as error:
+            raise _refused(error.message.replace("The web identity token", "the ID token").rstrip(".")) from None
+        if claims.get("azp", through.settings.client_id) != through.settings.client_id:
+            raise _refused("the ID token was issued to another client")
+        proved_at, oldest = claims.get("auth_time"), self._clock.unix_ms() / 1_000 - RECENT_SECONDS
+        if self._must_be_recent() and not (isinstance(proved_at, int | float) and proved_at >= oldest):
+            message = "a compliance framework requires a new authentication, but the ID token has no recent auth_time"
+            raise Unauthenticated("sign_on.not_recent", message, hint=f"sign out at the provider, and {AGAIN}")
+        return claims
+
+    async def _endpoint(self, through: SignOnProvider, name: str) -> str:
+        known, now = self._discovered, self._clock.monotonic()
+        if known is None or known[0] != through.provider or now - known[1] > DISCOVERY_SECONDS:
+            try:
+                known = self._discovered = through.provider, now, await oidc.discover(through.provider)
+            except Unavailable as error:
+                raise _unusable(through, str(error.fields["why"])) from None
+        if not isinstance(url := known[2].get(name), str) or not is_secure(url):
+            raise _unusable(through, f"it has no {name} with HTTPS")
+        return url
+
+    async def _post(self, through: SignOnProvider, url: str, form: Mapping[str, str]) -> tuple[int, Mapping[str, Any]]:
+        try:
+            return await oidc.ask(through.provider, url, urlencode(form, errors="replace").encode())
+        except Unavailable as error:
+            raise _unusable(through, str(error.fields["why"])) from None
+
+
+def _derived(verifier: str, label: str = "") -> str:
+    """Without a label, this is the challenge of PKCE."""
+    digest = hashlib.sha256(f"{label}{verifier}".encode(errors="replace")).digest()
+    return base64.urlsafe_b64encode(digest).decode().rstrip("=")
+
+
+def _equal(given: object, expected: str) -> bool:
+    return isinstance(given, str) and hmac.compare_digest(given.encode(errors="replace"), expected.encode())
+
+
+def _error_of(answer: Mapping[str, Any]) -> str:
+    return str(answer.get("error", "no reason given"))[:64]
+
+
+def _refused(why: str) -> Unauthenticated:
+    return Unauthenticated("sign_on.refused", why, hint=AGAIN)
+
+
+def _unusable(through: SignOnProvider, why: str) -> Unavailable:
+    hint = "try again later, or use a certificate and `dwctl console`"
+    return Unavailable("sign_on.provider", f"cannot use the provider {through.name}: {why}", hint=hint)

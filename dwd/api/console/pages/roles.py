@@ -1,0 +1,58 @@
+"""Roles that applications assume, and the OIDC providers that they trust."""
+
+from __future__ import annotations
+
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
+from dwd.api.console.pages.lists import paginate
+from dwd.api.console.pages.policies import ATTACHING
+from dwd.base.quantities import parse_duration
+
+
+async def _roles(view: View) -> Values:
+    return {"shown": paginate(view, (await view.look("Iam/ListIamRoles")).roles)}
+
+
+async def _providers(view: View) -> Values:
+    return {"rows": (await view.look("Iam/ListOidcProviders")).providers}
+
+
+async def _create(view: View, form: Arguments) -> Done:
+    role = await view.call(
+        "Iam/CreateIamRole",
+        name=form["name"].strip(),
+        policies=form.words("policies"),
+        users=form.words("users"),
+        provider=form["provider"].strip(),
+        claims=[line.strip() for line in form["claims"].splitlines() if line.strip()],
+        seconds_max=int(parse_duration(form["duration"])) if form["duration"].strip() else 0,
+    )
+    return Done(message=f"Created role {role.arn}.")
+
+
+async def _set(view: View, form: Arguments) -> Done:
+    role = await view.call("Iam/SetIamRole", name=form["name"], enabled=form["enabled"] == "yes")
+    return Done(message=f"Role {role.name} is {'enabled' if role.enabled else 'disabled'}.")
+
+
+async def _revoke(view: View, form: Arguments) -> Done:
+    role = await view.call("Iam/SetIamRole", name=form["name"], revoke_sessions=True)
+    return Done(message=f"The sessions of role {role.name} end within five seconds.")
+
+
+async def _delete(view: View, form: Arguments) -> Done:
+    await view.call("Iam/DeleteIamRole", name=form["name"])
+    return Done(message=f"Deleted role {form['name']}.")
+
+
+PAGES = (
+    Page(
+        path="/ui/roles",
+        title="Roles",
+        template="roles.html",
+        section=Section.ACCESS,
+        query=("skip",),
+        parts=(Part(name="roles", load=_roles, seconds=None), Part(name="providers", load=_providers, seconds=None)),
+        actions={"create": _create, "set": _set, "revoke": _revoke, "delete": _delete, **ATTACHING},
+        files=("pages.css",),
+    ),
+)

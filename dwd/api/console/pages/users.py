@@ -1,0 +1,130 @@
+"""Users, their access keys, and groups."""
+
+from __future__ import annotations
+
+from dwd.api.console.formats import url
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
+from dwd.api.console.pages.lists import paginate
+from dwd.api.console.pages.policies import ATTACHING
+from dwd.base.errors import NotFound
+from dwd.base.instants import parse_time
+
+
+async def _users(view: View) -> Values:
+    found, word = await view.look("Admin/ListUsers"), view.arguments["find"].lower()
+    return {"shown": paginate(view, [one for one in found.users if word in one.name], "find")}
+
+
+async def _user(view: View) -> Values:
+    name, found = view.arguments["user"], await view.look("Admin/ListUsers")
+    if (user := next((one for one in found.users if one.name == name), None)) is None:
+        raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="see `dwctl user list`")
+    return {"user": user, "now_ms": view.clock.unix_ms()}
+
+
+async def _keys(view: View) -> Values:
+    found, word = await view.look("Admin/ListUsers"), view.arguments["find"].lower()
+    keys = [key for user in found.users for key in user.keys if word in f"{key.id} {key.user}".lower()]
+    return {"shown": paginate(view, keys, "find"), "now_ms": view.clock.unix_ms()}
+
+
+async def _groups(view: View) -> Values:
+    return {"shown": paginate(view, (await view.look("Iam/ListIamGroups")).groups)}
+
+
+async def _create_user(view: View, form: Arguments) -> Done:
+    user = await view.call("Admin/CreateUser", name=form["name"].strip(), no_new_buckets=form["buckets"] != "yes")
+    return Done(message=f"Created user {user.name}.", go_to=url("users", user.name))
+
+
+async def _set_user(view: View, form: Arguments) -> Done:
+    user = await view.call("Admin/SetUser", name=view.arguments["user"], enabled=form["enabled"] == "yes")
+    return Done(message=f"User {user.name} is {'enabled' if user.enabled else 'disabled'}.")
+
+
+async def _delete_user(view: View, _form: Arguments) -> Done:
+    await view.call("Admin/DeleteUser", name=view.arguments["user"])
+    return Done(message=f"Deleted user {view.arguments['user']}.", go_to=url("users"))
+
+
+async def _create_key(view: View, form: Arguments) -> Done:
+    expires = parse_time(form["expires"], view.clock.unix_ms(), ahead=True) if form["expires"].strip() else 0
+    limits = {"expires_unix_ms": expires, "policy": form["policy"].strip()}
+    key = await view.call("Admin/CreateAccessKey", user=view.arguments["user"], **limits)
+    secret = f"AWS_ACCESS_KEY_ID={key.id} AWS_SECRET_ACCESS_KEY={key.secret}"
+    return Done(message=f"Created access key {key.id}.", secret=secret)
+
+
+async def _set_key(view: View, form: Arguments) -> Done:
+    key = await view.call("Admin/SetAccessKey", id=form["id"], enabled=form["enabled"] == "yes")
+    return Done(message=f"Key {key.id} is {'enabled' if key.enabled else 'disabled'}.")
+
+
+async def _delete_key(view: View, form: Arguments) -> Done:
+    await view.call("Admin/DeleteAccessKey", id=form["id"])
+    return Done(message=f"Deleted key {form['id']}.")
+
+
+async def _create_group(view: View, form: Arguments) -> Done:
+    group = await view.call("Iam/CreateIamGroup", name=form["name"].strip(), policies=form.words("policies"))
+    return Done(message=f"Created group {group.name}.")
+
+
+async def _join(view: View, form: Arguments) -> Done:
+    group = await view.call("Iam/SetIamGroup", name=form["group"].strip(), add_users=[form["user"].strip()])
+    return Done(message=f"Added {form['user']} to group {group.name}.")
+
+
+async def _leave(view: View, form: Arguments) -> Done:
+    group = await view.call("Iam/SetIamGroup", name=form["group"], remove_users=[form["user"]])
+    return Done(message=f"Removed {form['user']} from group {group.name}.")
+
+
+async def _delete_group(view: View, form: Arguments) -> Done:
+    await view.call("Iam/DeleteIamGroup", name=form["name"])
+    return Done(message=f"Deleted group {form['name']}.")
+
+
+_OF_KEYS = {"set-key": _set_key, "delete-key": _delete_key}
+_OF_MEMBERS = {"join": _join, "leave": _leave, **ATTACHING}
+PAGES = (
+    Page(
+        path="/ui/users",
+        title="Users",
+        template="users.html",
+        section=Section.ACCESS,
+        query=("find", "skip"),
+        parts=(Part(name="users", load=_users, seconds=None),),
+        actions={"create": _create_user},
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/users/{user}",
+        title="User {user}",
+        template="user.html",
+        load=_user,
+        parts=(Part(name="details", load=_user, seconds=None),),
+        actions={"set": _set_user, "delete": _delete_user, "create-key": _create_key, **_OF_KEYS, **_OF_MEMBERS},
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/keys",
+        title="Access keys",
+        template="keys.html",
+        section=Section.ACCESS,
+        query=("find", "skip"),
+        parts=(Part(name="access_keys", load=_keys, seconds=None),),
+        actions=_OF_KEYS,
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/groups",
+        title="Groups",
+        template="groups.html",
+        section=Section.ACCESS,
+        query=("skip",),
+        parts=(Part(name="groups", load=_groups, seconds=None),),
+        actions={"create": _create_group, "delete": _delete_group, **_OF_MEMBERS},
+        files=("pages.css",),
+    ),
+)

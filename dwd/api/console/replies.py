@@ -1,0 +1,48 @@
+"""Reads the forms of the console, and builds its responses."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+
+from dwd.api.console.page import Arguments
+from dwd.api.rest.core.problems import problem_headers, problem_of
+from dwd.api.rest.mounts import MountRequest
+from dwd.api.s3.core.head import parse_query
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.units import KIB
+
+FORM_BYTES_MAX = 64 * KIB
+FORM_SECONDS = 10.0
+HTML, JSON = "text/html; charset=utf-8", "application/json"
+
+
+def html_reply(page: str) -> Reply:
+    return Reply(headers={"Content-Type": HTML}, body=page.encode(errors="replace"))
+
+
+def json_reply(document: Mapping[str, object]) -> Reply:
+    return Reply(headers={"Content-Type": JSON}, body=json.dumps(document).encode())
+
+
+def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
+    incoming.record.error = error.code
+    problem = problem_of(error, incoming.record.request_id, for_operator=True)
+    headers = {**problem_headers(problem), "Content-Type": media_type}
+    return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
+
+
+async def read_form(incoming: MountRequest) -> Arguments:
+    """Raises InvalidArgument."""
+    data = bytearray()
+    try:
+        async with asyncio.timeout(FORM_SECONDS):
+            while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
+                data += piece
+    except TimeoutError:
+        raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
+    if len(data) > FORM_BYTES_MAX:
+        raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
+    return Arguments(reversed(parse_query(data.decode(errors="replace"))))

@@ -1,0 +1,113 @@
+"""Finds out who is signing in: by a one-time link, by a token, or through an OIDC provider."""
+
+from __future__ import annotations
+
+import hmac
+import math
+import secrets
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import quote, unquote
+
+from dwd.api.admin.single_sign_on import SingleSignOn
+from dwd.api.admin.tokens import operator_role
+from dwd.api.console.context import ConsoleContext
+from dwd.api.console.oidc_client import OidcClient
+from dwd.api.console.page import Arguments
+from dwd.api.rest.authentication import bearer_of, require_in_force
+from dwd.base.errors import Busy, NotFound, Unauthenticated
+from dwd.base.units import counted
+from dwd.base.validation.rates import Rate, Rates
+from dwd.meta.core.control.rows import ApiTokenRow
+from dwd.net.keys.api_tokens import id_of
+from dwd.net.pki.peers import Peer
+from dwd.objects.iam.oidc import Claims
+
+ATTEMPTS = Rate(per_second=0.1, burst=10)
+"""Of one address, with user and key. A link cannot be guessed, and works whatever others have tried from there."""
+PROVIDER_CALLS = Rate(per_second=2, burst=30)
+"""Of one address. Each makes this node call the provider."""
+VERIFIER_BYTES = 32
+
+
+class SignIn:
+    """Judges the sign-ins of one node. Its methods raise Unauthenticated, PermissionDenied and Busy."""
+
+    def __init__(self, context: ConsoleContext) -> None:
+        self._context, self._clock = context, context.clock
+        self._attempts, self._calls = Rates(ATTEMPTS), Rates(PROVIDER_CALLS)
+        self._client = OidcClient(context.clock, lambda: context.logoff_seconds() < math.inf)
+
+    def providers(self) -> list[str]:
+        return list(self._context.sign_on.providers()) if self._context.sign_on else []
+
+    async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
+        """Returns the caller and the name to show."""
+        if form["code"]:
+            peer = self._context.links.redeem(form["code"])
+            return peer, peer.name
+        self._count(self._attempts, address)
+        word, user = form["key"].strip(), form["user"].strip().encode()
+        row, _ = await self._context.tokens.find(id_of(word) or "", fresh=False)
+        try:
+            row = require_in_force(word, row, None, self._clock.unix_ms())
+        except Unauthenticated:
+            raise _wrong() from None
+        if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
+            raise _wrong()
+        _ = operator_role(row.role)
+        return bearer_of(row), row.name
+
+    async def leave_for(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
+        """Returns the address at the provider, and the cookie that the browser must bring back."""
+        through, verifier = self._sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
+        return await self._client.authorization_url(through, verifier, redirect_uri), f"{verifier}.{quote(go_to)}"
+
+    async def returned(
+        self, provider: str, redirect_uri: str, cookie: str, query: Mapping[str, str], address: str
+    ) -> tuple[Peer, str]:
+        """Does as `identify` for a browser that is back from the provider."""
+        sign_on = self._sign_on(address)
+        through = sign_on.provider(provider)
+        claims = await self._client.redeem(through, cookie.partition(".")[0], redirect_uri, query)
+        row, _ = await sign_on.sign_in(through, claims)
+        return bearer_of(row), row.name
+
+    async def begin_device(self, provider: str, address: str) -> dict[str, Any]:
+        """Returns what dwctl shows to the person, and the `handle` with which it polls."""
+        through, verifier = self._sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
+        answer = await self._client.begin_device(through, verifier)
+        shown = ("user_code", "verification_uri", "verification_uri_complete", "interval", "expires_in")
+        own = {"provider": through.name, "handle": f"{verifier}.{answer['device_code']}"}
+        return {name: answer[name] for name in shown if name in answer} | own
+
+    async def poll_device(self, provider: str, handle: str, address: str) -> Claims | str:
+        verifier, _, device_code = handle.partition(".")
+        return await self._client.poll_device(self._sign_on(address).provider(provider), verifier, device_code)
+
+    async def token_for(self, provider: str, claims: Claims) -> tuple[ApiTokenRow, str]:
+        sign_on = self._sign_on()
+        return await sign_on.sign_in(sign_on.provider(provider), claims)
+
+    def _sign_on(self, address: str = "") -> SingleSignOn:
+        if self._context.sign_on is None:
+            raise NotFound("sign_on.no_provider", "single sign-on is not enabled")
+        if address:
+            self._count(self._calls, address)
+        return self._context.sign_on
+
+    def _count(self, rates: Rates, address: str) -> None:
+        if wait := math.ceil(rates.take(address, self._clock.monotonic())):
+            hint = f"wait {counted(wait, 'second')}, or use a link from `dwctl console`"
+            raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
+
+
+def destination_of(cookie: str) -> str:
+    """Returns the page that the browser wanted before it left for the provider."""
+    return unquote(cookie.partition(".")[2])
+
+
+def _wrong() -> Unauthenticated:
+    """One answer for all causes, so that it tells a stranger nothing."""
+    hint = "enter the name of a valid token as the user, and its secret as the key"
+    return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

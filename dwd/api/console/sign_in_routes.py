@@ -1,0 +1,144 @@
+"""The addresses below /ui/sign-in, which need no session.
+
+GET  /ui/sign-in              the page
+POST /ui/sign-in              a one-time link, or a user and a key
+GET  /ui/sign-in/oidc/NAME    leaves for a provider, and takes the browser back from it
+POST /ui/sign-in/device       the device flow of `dwctl login`: begins it, or with `handle` polls it
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from functools import partial
+from urllib.parse import unquote
+
+from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.console import browsers
+from dwd.api.console.context import ConsoleContext
+from dwd.api.console.frame import Frame
+from dwd.api.console.options import ROOT, SIGN_IN
+from dwd.api.console.page import Arguments
+from dwd.api.console.replies import failed, html_reply, json_reply, read_form
+from dwd.api.console.sessions import Session, Sessions
+from dwd.api.console.sign_in import SignIn, destination_of
+from dwd.api.rest.authentication import bearer_of
+from dwd.api.rest.mounts import MountRequest
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.middleware import run_request
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.net.keys.api_tokens import id_of
+from dwd.net.middleware.request import Effect, Request
+from dwd.net.pki.peers import Peer
+from dwd.runtime.observability.refusals import Refusals
+
+OIDC, DEVICE = f"{SIGN_IN}/oidc/", f"{SIGN_IN}/device"
+AWAY_SECONDS = 900
+"""How long a person may stay at the provider."""
+_OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
+
+
+class SignInRoutes:
+    """`end` ends the session that the browser had before."""
+
+    def __init__(
+        self, context: ConsoleContext, frame: Frame, sessions: Sessions, end: Callable[[Session, str], None]
+    ) -> None:
+        self._context, self._frame, self._sessions, self._end = context, frame, sessions, end
+        self._sign_in, self._refusals = SignIn(context), Refusals("console")
+
+    async def answer(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
+        head, address = incoming.head, incoming.request.address
+        reads = head.method in {"GET", "HEAD"}
+        if path == SIGN_IN and reads:
+            return html_reply(await self._frame.sign_in(_own(head.query.get("next", "")), self._sign_in.providers()))
+        if path == SIGN_IN:
+            form = await read_form(incoming)
+            who = partial(self._sign_in.identify, form, address)
+            return await self._begin(incoming, who, _own(form["next"]), before, id_of(form["key"].strip()) or "")
+        if path.startswith(OIDC) and head.method == "GET":
+            return await self._code_flow(incoming, path, before)
+        if path == DEVICE and head.method == "POST":
+            return await self._device_flow(incoming, await read_form(incoming))
+        raise NotFound("console.no_page", "page not found", hint=f"sign in at {SIGN_IN}")
+
+    async def _code_flow(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
+        head, address, provider = incoming.head, incoming.request.address, unquote(path.removeprefix(OIDC))
+        redirect_uri = browsers.origin(head.headers, secure=incoming.secure) + path
+        name = browsers.cookie_name(self._context.options, secure=incoming.secure) + "-oidc"
+        if "state" in head.query:
+            sent = browsers.cookies(head.headers, name)
+            cookie = sent[0] if len(sent) == 1 else ""
+            who = partial(self._sign_in.returned, provider, redirect_uri, cookie, head.query, address)
+            return await self._begin(incoming, who, _own(destination_of(cookie)), before)
+        go_to = _own(head.query.get("next", ""))
+        try:
+            url, cookie = await self._sign_in.leave_for(provider, redirect_uri, go_to, address)
+        except DwError as error:
+            return await self._refuse(incoming, go_to, error)
+        kept = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
+        return Reply(status=303, headers={"Location": url, **kept})
+
+    async def _device_flow(self, incoming: MountRequest, form: Arguments) -> Reply:
+        """Only the end of the flow is a sign-in, so polls do not fill the audit log."""
+        address, provider = incoming.request.address, form["provider"]
+        if (listener := self._context.token_listener()) is None:
+            hint = "set [listen] tokens in the node's configuration file, and restart the node"
+            raise Conflict("sign_on.no_listener", "this node does not accept tokens from dwctl", hint=hint)
+        if not form["handle"]:
+            return json_reply(await self._sign_in.begin_device(provider, address))
+        try:
+            claims = await self._sign_in.poll_device(provider, form["handle"], address)
+        except DwError as error:
+            self._context.middleware.refuse(incoming.request.next("SignIn", Effect.SIGN_IN), error)
+            raise
+        if isinstance(claims, str):
+            return json_reply({"waiting": claims})
+        request = incoming.request.next("SignIn", Effect.SIGN_IN)
+
+        async def work() -> Reply:
+            await self._context.middleware.screen(request)
+            row, word = await self._sign_in.token_for(provider, claims)
+            await self._admit(request, bearer_of(row))
+            return json_reply({"token": word, "name": row.name, "grpc": listener[0], "authority": listener[1]})
+
+        return await run_request(self._context.middleware, request, work())
+
+    async def _begin(
+        self,
+        incoming: MountRequest,
+        who: Callable[[], Awaitable[tuple[Peer, str]]],
+        go_to: str,
+        before: Session | None,
+        credential: str = "",
+    ) -> Reply:
+        request = incoming.request.next("SignIn", Effect.SIGN_IN)
+        request.credential = credential
+
+        async def work() -> Reply:
+            await self._context.middleware.screen(request)
+            peer, name = await who()
+            await self._admit(request, peer)
+            cookie = browsers.session_cookie(self._context.options, self._sessions.begin(peer, name), incoming.secure)
+            return Reply(status=303, headers={"Location": go_to, **cookie})
+
+        try:
+            reply = await run_request(self._context.middleware, request, work())
+        except DwError as error:
+            self._refusals.note(error, caller=request.address, request=request.id)
+            return await self._refuse(incoming, go_to, error)
+        if before is not None:
+            self._end(before, "this browser signed in again")
+        return reply
+
+    async def _admit(self, request: Request, peer: Peer) -> None:
+        identify(request, peer, self._context.role_of(peer))
+        await self._context.middleware.admit(request)
+
+    async def _refuse(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
+        return failed(incoming, error, await self._frame.sign_in(go_to, self._sign_in.providers(), error))
+
+
+def _own(wanted: str) -> str:
+    """Returns where to go after signing in, which is never outside of the console."""
+    return wanted if _OWN_ADDRESS.fullmatch(wanted) else ROOT

@@ -1,0 +1,121 @@
+"""The BucketConfiguration service, which takes S3's documents through the admin API."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.api.s3.core import cors
+from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
+from dwd.api.s3.core.object_lock import read_rule
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, read_tags, tags_document
+from dwd.api.s3.core.versions import read_versioning
+from dwd.api.s3.operations.bucket_documents import CORS_BYTES_MAX, LIFECYCLE_BYTES_MAX, TAGGING, TAGGING_BYTES_MAX
+from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.versions import LockMode, Versioning
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.public import is_public_policy
+from dwd.objects.core import lifecycle_rules, object_lock
+from dwd.objects.core.lifecycle_rules import LIFECYCLE
+from dwd.objects.ports import Objects
+from dwd.objects.values import Caller
+from dwd.pb.admin.v1 import bucket_configuration_pb2 as pb
+from dwd.pb.admin.v1 import bucket_configuration_pb2_grpc
+from dwd.runtime.turns import in_turns
+
+CORS = "cors"
+BYTES_MAX = {
+    VERSIONING: DOCUMENT_BYTES_MAX,
+    OBJECT_LOCK: DOCUMENT_BYTES_MAX,
+    LIFECYCLE: LIFECYCLE_BYTES_MAX,
+    CORS: CORS_BYTES_MAX,
+    TAGGING: TAGGING_BYTES_MAX,
+}
+
+
+class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurationServicer):
+    def __init__(self, objects: Objects, caller: Caller, deadline: Callable[[], float]) -> None:
+        self._objects, self._caller, self._deadline = objects, caller, deadline
+
+    async def GetBucketConfiguration(
+        self, request: pb.GetBucketConfigurationRequest, context: object
+    ) -> pb.BucketConfigurationInfo:
+        return await self._info(request.bucket)
+
+    async def SetBucketConfiguration(
+        self, request: pb.BucketDocumentRequest, context: object
+    ) -> pb.BucketConfigurationInfo:
+        stored = await _stored_form(request.kind, request.document.strip().encode())
+        await self._objects.set_document(self._caller, request.bucket, request.kind, stored, deadline=self._deadline())
+        return await self._info(request.bucket)
+
+    async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
+        access, bucket = self._objects.access, request.bucket
+        if document := request.document.strip().encode():
+            if request.allow_public and is_public_policy(await in_turns(read_policy(document, bucket))):
+                await self._allow_public_policy(bucket)
+            await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
+        else:
+            await access.remove_policy(self._caller, bucket, deadline=self._deadline())
+        return await self._info(bucket)
+
+    async def CheckDocument(self, request: pb.BucketDocumentRequest, context: object) -> pb.CheckDocumentReply:
+        document = request.document.strip().encode()
+        try:
+            if request.kind in {"policy", "iam-policy"}:
+                policy = await in_turns(read_policy(document, request.bucket if request.kind == "policy" else None))
+                return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
+            _ = await _stored_form(request.kind, document)
+        except InvalidArgument as error:
+            details = ", ".join(f"{name} {value}" for name, value in error.fields.items())
+            return pb.CheckDocumentReply(problem=f"{error.message} ({details})" if details else error.message)
+        return pb.CheckDocumentReply()
+
+    async def _allow_public_policy(self, bucket: str) -> None:
+        access = self._objects.access
+        with suppress(NotFound):
+            block = await access.public_access_block(self._caller, bucket, deadline=self._deadline())
+            wanted = replace(block, block_public_policy=False, restrict_public_buckets=False)
+            await access.set_public_access_block(self._caller, bucket, wanted, deadline=self._deadline())
+
+    async def _info(self, bucket: str) -> pb.BucketConfigurationInfo:
+        async def stored(kind: str) -> bytes:
+            return await self._objects.document(self._caller, bucket, kind, deadline=self._deadline())
+
+        versioning = {ENABLED: "enabled", SUSPENDED: "suspended"}.get(await stored(VERSIONING), "off")
+        rule = object_lock.decode_rule(await stored(OBJECT_LOCK))
+        info = pb.BucketConfigurationInfo(bucket=bucket, versioning=versioning, object_lock=rule is not None)
+        if rule is not None and rule.mode is not LockMode.NONE:
+            info.retention_mode, info.retention_days = rule.mode.name.lower(), rule.days
+        if kept := await stored(LIFECYCLE):
+            info.lifecycle = (await in_turns(lifecycle_document(lifecycle_rules.decode_rules(kept)))).decode()
+        if kept := await stored(CORS):
+            info.cors = cors.rules_document(cors.decode_rules(kept)).decode()
+        if kept := await stored(TAGGING):
+            info.tagging = tags_document(decode_tags(kept)).decode()
+        with suppress(NotFound):
+            policy = await self._objects.access.policy(self._caller, bucket, deadline=self._deadline())
+            info.policy = policy.decode(errors="replace")
+        return info
+
+
+async def _stored_form(kind: str, document: bytes) -> bytes:
+    """Raises InvalidArgument."""
+    if kind not in BYTES_MAX:
+        raise InvalidArgument("bucket.kind", f"unknown kind {kind[:32]!r}", hint=f"use one of {', '.join(BYTES_MAX)}")
+    if len(document) > BYTES_MAX[kind]:
+        raise InvalidArgument("bucket.document", f"the document is larger than {BYTES_MAX[kind]:,} bytes")
+    if kind == VERSIONING:
+        return ENABLED if await in_turns(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
+    if kind == OBJECT_LOCK:
+        return object_lock.encode_rule(await in_turns(read_rule(document)))
+    if not document:
+        return b""
+    if kind == LIFECYCLE:
+        return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=await in_turns(read_lifecycle(document))))
+    if kind == CORS:
+        return cors.encode_rules(await in_turns(cors.read_rules(document)))
+    return encode_tags(await in_turns(read_tags(document, BUCKET_TAGS_MAX)))

@@ -1,0 +1,10 @@
+"""Builds the admin service that needs the S3 API's parsers."""
+
+from __future__ import annotations
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.s3.rpc.bucket_configuration import BucketConfigurationServicer
+
+
+def servicer(context: AdminContext) -> BucketConfigurationServicer:
+    return BucketConfigurationServicer(context.objects, OPERATOR, context.deadline)

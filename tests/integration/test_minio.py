@@ -1,0 +1,232 @@
+"""Moves a real MinIO into a real node. MinIO itself says what each key may do, and what each version is."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from itertools import product
+from typing import Any
+from urllib.request import urlopen
+
+import pytest
+from botocore.exceptions import ClientError
+
+from dwd.base.units import MIB
+from perf.peers.minio import SingleMinIO
+from tests.fakes.iam import policy
+from tests.fakes.meta_nodes import CLOCK
+from tests.integration.clients import client_at
+from tests.integration.harness import Ran, until
+from tests.integration.install import Node
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=2)
+POLICIES = {
+    "docs": policy(("Allow", "*", "docs/*")),
+    "keep": policy(("Deny", "DeleteObject", "docs/*")),
+    "list": policy(("Allow", "ListBucket", "docs"), ("Allow", "DeleteObjectVersion", "docs/*")),
+    "tidy": policy(
+        *(("Allow", action, "docs/*") for action in ("DeleteObject", "GetObjectTagging", "GetObjectVersion"))
+    ),
+    "ldap": policy(("Deny", "GetObject", "docs/*"), Condition={"StringEquals": {"ldap:username": "x"}}),
+}
+COMMANDS = """
+mb --with-lock old/locked
+retention set --default governance 1d old/locked
+mb --with-versioning old/docs
+mb old/public
+mb old/paused
+anonymous set download old/public
+tag set old/public team=web
+encrypt set sse-s3 old/public
+quota set old/docs --size 1GiB
+ilm rule add old/docs --noncurrent-expire-days 30
+admin user add old Writer s3cr3t-Writer
+admin user add old reader s3cr3t-reader
+admin user add old lister s3cr3t-lister
+admin user add old tidier s3cr3t-tidier
+admin user add old former s3cr3t-former
+admin user add old unsafe s3cr3t-unsafe
+admin group add old staff Writer
+admin policy attach old docs --group staff
+admin policy attach old keep --user Writer
+admin policy attach old readonly --user reader
+admin policy attach old list --user lister
+admin policy attach old tidy --user tidier
+admin policy attach old consoleAdmin --user former
+admin policy attach old readwrite ldap --user unsafe
+admin user disable old former
+admin user svcacct add old Writer --access-key inherits --secret-key s3cr3t-inherits --expiry 2027-06-01
+admin user svcacct add old Writer --access-key narrow --secret-key s3cr3t-narrow --policy policy.json
+admin user svcacct add old yardstick --access-key of-root --secret-key s3cr3t-of-root
+"""
+KEYS = ("Writer", "reader", "lister", "tidier", "former", "inherits", "narrow", "of-root")
+BUCKETS = ("docs", "locked", "paused", "public")
+
+
+@dataclass
+class Sides:
+    minio: SingleMinIO
+    node: Node
+    arguments: list[str]
+
+    def migrate(self, *more: str) -> Ran:
+        return self.node.dwctl(*self.arguments, *more)
+
+    def clients(self, key: str = "") -> tuple[Any, Any]:
+        """Returns clients of MinIO and of dwd: their administrators', or those of one key."""
+        own = {"access_key": key, "secret_key": f"s3cr3t-{key}"} if key else {}
+        old, new = self.minio.s3 | own, self.node.s3_settings() | own
+        return client_at(old, old["endpoint"]), client_at(new, f"http://{self.node.s3}")
+
+
+@pytest.fixture(scope="module")
+def sides(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
+    if not SingleMinIO.installed():
+        pytest.skip("minio and mc are not on PATH: see docs/testing.md")
+    minio, node = SingleMinIO(tmp_path_factory.mktemp("minio")), Node(tmp_path_factory.mktemp("dwd"))
+    try:
+        minio.up()
+        for name, document in POLICIES.items():
+            minio.add_policy(name, document)
+        (minio.folder / "policy.json").write_text(policy(("Allow", "GetObject", "*")))
+        for command in COMMANDS.replace("2027-06-01", SOON.isoformat()).strip().splitlines():
+            minio.mc(*command.split())
+        fill(minio.client())
+        node.init()
+        with node.daemon() as daemon:
+            node.wait_ready(daemon)
+            arguments, keys = minio.as_remote()
+            node.env |= keys
+            node.dwctl(*arguments).good()
+            yield Sides(minio, node, ["migrate", "minio", *minio.export(), "--remote=minio", "--root=yardstick"])
+    finally:
+        minio.down()
+
+
+def fill(s3: Any) -> None:
+    for bucket, key in product(BUCKETS, ("k", "a/b c+ü&<%41", "a-b", "folder/")):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"" if key.endswith("/") else key.encode(), Metadata={"of": "old"})
+    s3.put_bucket_versioning(Bucket="paused", VersioningConfiguration={"Status": "Enabled"})
+    for number in range(1_050):
+        s3.put_object(Bucket="docs", Key="many", Body=str(number).encode())
+    for bucket in BUCKETS:
+        s3.delete_object(Bucket=bucket, Key="a-b")
+        s3.upload_fileobj(io.BytesIO(os.urandom(17 * MIB)), bucket, "big", ExtraArgs={"Tagging": "a=b"})
+    s3.put_object(Bucket="docs", Key="k", Body=os.urandom(70_000), ServerSideEncryption="AES256")
+    held = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": SOON, "ObjectLockLegalHoldStatus": "ON"}
+    s3.put_object(Bucket="locked", Key="k", Body=b"held", ChecksumAlgorithm="CRC32", **held)
+    s3.put_bucket_versioning(Bucket="paused", VersioningConfiguration={"Status": "Suspended"})
+    s3.put_object(Bucket="paused", Key="big", Body=b"null")
+
+
+def state(s3: Any, bucket: str) -> list[Any]:
+    """MinIO makes the ETags of encrypted multipart objects in its own way, so those are left out."""
+    found = []
+    for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket):
+        found += [
+            (one["Key"], one["VersionId"], one["LastModified"], one["IsLatest"])
+            for one in page.get("DeleteMarkers", [])
+        ]
+        for one in page.get("Versions", []):
+            named = {"Bucket": bucket, "Key": one["Key"], "VersionId": one["VersionId"]}
+            got, etag = s3.get_object(**named), "" if bucket == "public" else one["ETag"]
+            said = ("ContentType", "Metadata", "ObjectLockMode", "ObjectLockRetainUntilDate", "ServerSideEncryption")
+            tags = s3.get_object_tagging(**named)["TagSet"] if got.get("TagCount") else []
+            more = (
+                hash(got["Body"].read()),
+                etag,
+                tags,
+                got.get("ObjectLockLegalHoldStatus") == "ON",
+                *map(got.get, said),
+            )
+            found.append((one["Key"], one["VersionId"], one["LastModified"], one["IsLatest"], *more))
+    return sorted(found, key=lambda one: one[:3])
+
+
+def outcomes(s3: Any, root: Any, version: str) -> dict[str, bool]:
+    spare = root.put_object(Bucket="docs", Key="spare", Body=b"x")["VersionId"]
+    named, allowed = {"Bucket": "docs", "Key": "k"}, {}
+    for name, method, parameters in (
+        ("get", s3.get_object, named),
+        ("get version", s3.get_object, named | {"VersionId": version}),
+        ("tags of version", s3.get_object_tagging, named | {"VersionId": version}),
+        ("put", s3.put_object, named | {"Key": "spare", "Body": b"x"}),
+        ("delete", s3.delete_object, named | {"Key": "spare"}),
+        ("delete version", s3.delete_object, named | {"Key": "spare", "VersionId": spare}),
+        ("list", s3.list_objects_v2, {"Bucket": "docs"}),
+        ("list versions", s3.list_object_versions, {"Bucket": "docs", "MaxKeys": 1}),
+        ("get elsewhere", s3.get_object, named | {"Bucket": "locked"}),
+        ("create bucket", s3.create_bucket, {"Bucket": "new-bucket"}),
+    ):
+        try:
+            allowed[name] = bool(method(**parameters))
+        except ClientError as error:
+            allowed[name] = error.response["ResponseMetadata"]["HTTPStatusCode"] != 403
+    return allowed
+
+
+def test_policy_that_cannot_be_honored_is_named_and_nothing_changes(sides: Sides) -> None:
+    planned = sides.migrate("--dry-run").good().json
+    assert [one.partition(" ")[2].split()[0] for one in planned["omissions"]] == ["ldap", "unsafe"]
+    refused = sides.migrate("--yes")
+    assert (refused.code, refused.json["error"]["code"]) == (4, "migrate.omissions")
+    assert "s3cr3t" not in json.dumps(planned) + refused.err
+    assert sides.node.dwctl("bucket", "list").good().json["buckets"] == []
+
+
+def test_move_that_is_killed_at_each_step_goes_on_and_never_widens(sides: Sides) -> None:
+    """Each run of dwctl dies right after its first change."""
+    script = (
+        "import os; from dwctl import main; from dwctl.client import AdminClient as Client; change = Client.change\n"
+        "Client.change = lambda *given, **named: (change(*given, **named), os._exit(99))\n"
+        "main.main()"
+    )
+    steps = sum(sides.migrate("--dry-run").good().json["additions"].values())
+    for _ in range(steps + 1):
+        command = [sys.executable, "-c", script, *sides.arguments, "--yes", "--accept-omissions"]
+        done = subprocess.run(command, env=os.environ | sides.node.env, capture_output=True, timeout=120, check=False)
+        assert done.returncode == 99, done.stderr
+        with pytest.raises(ClientError, match=r"InvalidAccessKeyId|AccessDenied"):
+            sides.clients("unsafe")[1].list_buckets()
+    assert sides.migrate("--yes", "--accept-omissions").good().json["additions"] == {}
+
+
+def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
+    old, new = sides.clients()
+    late = old.put_object(Bucket="docs", Key="late", Body=b"x")["VersionId"]
+    old.put_object(Bucket="public", Key="k", Body=b"replaced")
+    until("the mirror has it", lambda: new.list_object_versions(Bucket="docs", Prefix="late")["Versions"])
+    old.delete_object(Bucket="docs", Key="late", VersionId=late)
+    old.put_object_tagging(Bucket="docs", Key="k", Tagging={"TagSet": [{"Key": "later", "Value": "yes"}]})
+    old.put_object_legal_hold(Bucket="locked", Key="big", LegalHold={"Status": "ON"})
+    finished = sides.migrate("--yes", "--accept-omissions", "--finish").good().json
+    assert sorted(finished["buckets"]) == list(BUCKETS)
+    for bucket in BUCKETS:
+        assert state(new, bucket) == state(old, bucket), bucket
+    for method, bucket, field in (
+        ("get_bucket_versioning", "paused", "Status"),
+        ("get_object_lock_configuration", "locked", "ObjectLockConfiguration"),
+        ("get_bucket_tagging", "public", "TagSet"),
+    ):
+        assert getattr(new, method)(Bucket=bucket)[field] == getattr(old, method)(Bucket=bucket)[field]
+    with urlopen(f"http://{sides.node.s3}/public/k", timeout=30) as anonymous:
+        assert anonymous.read() == b"replaced"
+    (rule,) = new.get_bucket_lifecycle_configuration(Bucket="docs")["Rules"]
+    assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
+    assert int(sides.node.dwctl("bucket", "quota", "docs").good().json["bytes"]) == 1 << 30
+    assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
+
+
+@pytest.mark.parametrize("key", KEYS)
+def test_every_key_may_do_what_it_may_do_in_minio(sides: Sides, key: str) -> None:
+    version = sides.minio.client().head_object(Bucket="docs", Key="k")["VersionId"]
+    old, new = (outcomes(s3, root, version) for s3, root in zip(sides.clients(key), sides.clients(), strict=True))
+    assert new == old
+    assert any(old.values()) == (key != "former")

@@ -1,0 +1,87 @@
+"""The code flow against a provider that can lie. tests/console/test_access_in_chromium.py uses a real one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from yarl import URL
+
+from dwd.api.admin import single_sign_on
+from dwd.api.admin.single_sign_on import SignOn, SignOnProvider
+from dwd.api.console.oidc_client import OidcClient
+from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
+from dwd.objects.iam import oidc
+from tests.fakes.iam import Provider
+from tests.fakes.meta_nodes import CLOCK
+
+
+class SigningIn(Provider):
+    """Source: OpenID Connect Core 1.0, section 3.1. `changes` go into the ID token."""
+
+    status, is_strict = 200, False
+
+    async def serve(self, request: web.Request) -> web.Response:
+        if request.path == "/token":
+            return web.json_response({"id_token": self.token(**self.changes)}, status=self.status)
+        endpoints = {"authorization_endpoint": "/auth", "token_endpoint": "/token", "jwks_uri": "/keys"}
+        document = {name: self.issuer + path for name, path in endpoints.items()}
+        return web.json_response({"issuer": self.issuer, "keys": [self.public], **document})
+
+    async def sign_in(self, *, cookie: str = "verifier", answer: Any = None, **changes: Any) -> oidc.Claims:
+        settings = SignOn(issuer=self.issuer, client_id="dwd", rules=())
+        through = SignOnProvider(
+            name="p", settings=settings, provider=oidc.Provider(issuer=self.issuer, audiences=("dwd",))
+        )
+        client = OidcClient(CLOCK, lambda: self.is_strict)
+        asked = URL(await client.authorization_url(through, "verifier", "back")).query
+        assert ("max_age" in asked, "verifier" in asked.values()) == (self.is_strict, False)
+        self.changes = {"nonce": asked["nonce"], **changes}
+        return await client.redeem(through, cookie, "back", {"state": asked["state"], "code": "c", **(answer or {})})
+
+
+@pytest.fixture
+async def provider() -> AsyncIterator[SigningIn]:
+    made, application = SigningIn(), web.Application()
+    application.router.add_route("*", "/{path:.*}", made.serve)
+    async with TestServer(application) as server:
+        made.issuer = f"http://127.0.0.1:{server.port}"
+        yield made
+
+
+async def test_sign_in_holds_only_for_its_own_browser_provider_and_client(provider: SigningIn) -> None:
+    assert (await provider.sign_in())["sub"] == "app:etl"
+    for wrong, why in (
+        ({"cookie": ""}, "not started in this browser"),
+        ({"cookie": "another"}, "not started in this browser"),
+        ({"answer": {"iss": "https://other.example"}}, "another provider"),
+        ({"nonce": "old"}, "another sign-in"),
+        ({"aud": "other"}, "invalid"),
+        ({"aud": ["dwd", "other"], "azp": "other"}, "another client"),
+        ({"exp": 1}, "expired"),
+    ):
+        with pytest.raises(Unauthenticated, match=why):
+            await provider.sign_in(**wrong)
+    provider.status = 502
+    with pytest.raises(Unavailable, match="status 502"):
+        await provider.sign_in()
+
+
+async def test_framework_requires_a_new_authentication(provider: SigningIn) -> None:
+    provider.is_strict, now = True, CLOCK.unix_ms() // 1_000
+    await provider.sign_in(auth_time=now)
+    for auth_time in (None, now - 3_600, "now"):
+        with pytest.raises(Unauthenticated, match="no recent auth_time"):
+            await provider.sign_in(auth_time=auth_time)
+
+
+def test_highest_role_wins_and_an_unverified_email_gets_none() -> None:
+    rules = ("auditor:groups=staff", "admin:email=*@example.com")
+    claims = {"sub": "s", "groups": ["staff"], "email": "a@example.com"}
+    assert single_sign_on._role_of({**claims, "email_verified": True}, rules).name == "ADMIN"
+    assert single_sign_on._role_of(claims, rules).name == "AUDITOR"
+    with pytest.raises(PermissionDenied):
+        single_sign_on._role_of({**claims, "groups": []}, rules)
