@@ -100,6 +100,7 @@ LOCAL = {
     "dev start": "start the daemon",
     "dev stop": "stop the daemon",
     "dev up": "start a development cluster, and make it the current context",
+    "login": "sign in, and create a context",
     "operator add": "write a new key, and add the operator to the cluster",
     "operator renew": "replace the certificate of this context",
     "runbook test": "run the runbook on a new development cluster",

@@ -58,6 +58,7 @@ UPGRADE |= {"UpgradePassage.release": "1.1.0", "UpgradePassage.stage": "done", "
 UPGRADE |= {"UpgradePassage.reason": "", "UpgradePassage.seconds": {"leaving": 5.2, "switching": 1.6}}
 MIGRATION: dict[str, Any] = {"MigrationInfo.kind": "online", "MigrationInfo.state": "running"}
 MIGRATION |= {"MigrationInfo.irreversible": "the old index is dropped", "ListMigrationsReply.release": "1.1.0"}
+MOVE = {"RemoteInfo.name": "minio", "CheckDocumentReply.problem": ""}
 
 
 @dataclass(frozen=True)
@@ -120,11 +121,13 @@ INSTEAD = (
     Line("geo lag photos 2026/cat.jpg"),
     Line("geo lag --by-shard"),
     Line("geo sync"),
+    Line("keyring vault payroll https://vault.example.com:8200 --key transit/dwd --secret-file file"),
     Line("layout show", {"LayoutView.epochs": range(2)}),
     Line("lifecycle show photos"),
     Line("lifecycle show photos --dry-run"),
     Line("metrics graph gateway.sent --by node", SERIES),
     Line("metrics query gateway.sent --by node", SERIES | {"MetricSeries.points": WAVE[-1:]}),
+    Line("migrate minio iam.zip buckets.zip --remote minio --dry-run", MOVE),
     Line("object cp file dwd://photos/2026/file"),
     Line("object cp -r dwd://photos dwd://archive"),
     Line("object get photos cat.jpg copy.jpg", EMPTY),

@@ -26,6 +26,7 @@ from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
 from tests.cli.samples import NOW_MS, SampleNode, Waited
+from tests.fakes.minio_export import IAM, archive
 
 
 class Stream(io.StringIO):
@@ -69,7 +70,7 @@ def examples(verb: str) -> list[list[str]]:
 
 @contextmanager
 def staged(folder: Path) -> Iterator[None]:
-    """Makes `folder` the home and the working directory, with a context and a `file` in it."""
+    """Makes `folder` the home and the working directory, with a context, a `file` and MinIO's exports in it."""
     operator = {"authority": "a.pem", "certificate": "o.pem", "key": "o.key"}
     (folder / "cluster.json").write_text(
         json.dumps({"nodes": [{"id": "1", "grpc": "127.0.0.1:1"}], "operator": operator})
@@ -79,6 +80,8 @@ def staged(folder: Path) -> Iterator[None]:
     for name, content in (("a.pem", authority.certificate), ("o.pem", papers.certificate), ("o.key", papers.key)):
         write_whole(folder / name, content.decode(), mode=0o600)
     (folder / "file").write_text("content\n")
+    archive(folder / "iam.zip", IAM)
+    archive(folder / "buckets.zip", {"quota": {"size": 1_000}}, folder="photos")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("dwctl.renewal.renew_when_due", lambda *_: None)
         patch.chdir(folder)

@@ -177,6 +177,7 @@ def test_policy_that_cannot_be_honored_is_named_and_nothing_changes(sides: Sides
     assert [one.partition(" ")[2].split()[0] for one in planned["omissions"]] == ["ldap", "unsafe"]
     refused = sides.migrate("--yes")
     assert (refused.code, refused.json["error"]["code"]) == (4, "migrate.omissions")
+    assert "pass --yes" in sides.migrate("--accept-omissions").err
     assert "s3cr3t" not in json.dumps(planned) + refused.err
     assert sides.node.dwctl("bucket", "list").good().json["buckets"] == []
 

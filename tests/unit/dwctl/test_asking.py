@@ -101,6 +101,7 @@ ADD_OR_TUNE = """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
 
 
+TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio"}
 SAMPLES = {
     ("compliance disable", "framework"): "hipaa",
     ("compliance enable", "framework"): "hipaa",
@@ -163,7 +164,7 @@ def sample(name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-@pytest.mark.parametrize("name", [name for name in ASKING if name not in {"user disable", "key disable"}])
+@pytest.mark.parametrize("name", [name for name in ASKING if name not in TESTED_ELSEWHERE])
 def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
     dwctl: Dwctl, node: Node, tmp_path: Path, name: str, as_json: bool
 ) -> None:

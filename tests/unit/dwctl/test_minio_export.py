@@ -12,39 +12,26 @@ from dwctl.migration.minio_export import read_buckets, read_iam
 from dwctl.migration.minio_policies import translate
 from dwd.base.errors import InvalidArgument
 from tests.fakes.iam import policy
-
-FILES = {
-    "users": {"ann": {"secretKey": "s3cr3t-s3cr3t", "status": "enabled"}},
-    "user_mappings": {"ann": {"policy": "a, b"}},
-    **dict.fromkeys(("svcaccts", "groups", "policies", "group_mappings")),
-}
-
-
-def archive(path: Path, files: dict[str, object], *, folder: str = "iam-assets", encoding: str = "utf-8") -> Path:
-    with zipfile.ZipFile(path, "w") as packed:
-        for name, content in files.items():
-            packed.writestr(f"{folder}/{name}.json", json.dumps(content).encode(encoding))
-        packed.writestr("__MACOSX/._users.json", b"\x00\x05\x16\x07\xff")
-    return path
+from tests.fakes.minio_export import IAM, archive
 
 
 def test_export_is_read_however_it_was_packed(tmp_path: Path) -> None:
-    clean = read_iam(archive(tmp_path / "a.zip", FILES))
+    clean = read_iam(archive(tmp_path / "a.zip", IAM))
     assert (clean.of_users, [one.id for one in clean.users]) == ({"ann": ("a", "b")}, ["ann"])
-    assert read_iam(archive(tmp_path / "b.zip", FILES, folder="old/iam-assets", encoding="utf-16")) == clean
+    assert read_iam(archive(tmp_path / "b.zip", IAM, folder="old/iam-assets", encoding="utf-16")) == clean
     with zipfile.ZipFile(tmp_path / "a.zip") as packed:
         packed.extractall(tmp_path / "unpacked")
     assert read_iam(tmp_path / "unpacked") == clean
 
 
 def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
-    whole = archive(tmp_path / "whole.zip", FILES)
+    whole = archive(tmp_path / "whole.zip", IAM)
     (cut := tmp_path / "cut.zip").write_bytes(whole.read_bytes()[:200])
     for read, path, why in (
         (read_iam, cut, "not a ZIP archive"),
         (read_iam, tmp_path / "absent.zip", "No such file"),
-        (read_iam, archive(tmp_path / "a.zip", {"users": FILES["users"]}), "lacks svcaccts.json"),
-        (read_iam, archive(tmp_path / "b.zip", FILES | {"users": {"ann": "s3cr3t"}}), "unknown form"),
+        (read_iam, archive(tmp_path / "a.zip", {"users": IAM["users"]}), "lacks svcaccts.json"),
+        (read_iam, archive(tmp_path / "b.zip", IAM | {"users": {"ann": "s3cr3t"}}), "unknown form"),
         (read_buckets, whole, "lacks a bucket"),
     ):
         with pytest.raises(InvalidArgument, match=why) as raised:

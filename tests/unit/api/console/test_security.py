@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from dwd.api.console.sessions import LINK_SECONDS
-from dwd.api.console.site import ATTEMPTS
+from dwd.api.console.sign_in import ATTEMPTS
 from dwd.api.rest import server
 from dwd.api.rest.options import RestOptions
 from dwd.api.s3.exchange import Reply

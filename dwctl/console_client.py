@@ -1,0 +1,48 @@
+"""Posts the forms of the device flow to a node's console."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from collections.abc import Mapping
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+from dwctl.files import blaming
+from dwd.base.errors import DwError, Unauthenticated, Unavailable
+from dwd.base.units import KIB
+from dwd.base.user_files import read_keys
+
+CALL_SECONDS = 30.0
+ANSWER_BYTES_MAX = 256 * KIB
+
+
+def client_tls(ca_file: str | None) -> ssl.SSLContext:
+    if ca_file is None:
+        return ssl.create_default_context()
+    with blaming(ca_file):
+        return ssl.create_default_context(cadata=read_keys(ca_file, required=True).decode())
+
+
+def post(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[str, Any]:
+    parts, headers = urlsplit(origin), {"Origin": origin, "Content-Type": "application/x-www-form-urlencoded"}
+    try:
+        if parts.scheme == "https":
+            connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=CALL_SECONDS, context=tls)
+        else:
+            connection = HTTPConnection(parts.netloc, timeout=CALL_SECONDS)
+        with closing(connection):
+            connection.request("POST", "/ui/sign-in/device", urlencode(form), {**headers, "Host": parts.netloc})
+            response = connection.getresponse()
+            answer = json.loads(response.read(ANSWER_BYTES_MAX))
+    except (OSError, HTTPException, ValueError) as error:
+        hint = "check the address; for a private CA, pass --ca-file"
+        raise Unavailable("login.unreachable", f"no console responded at {origin}: {error}", hint=hint) from None
+    if isinstance(answer, dict) and response.status == HTTPStatus.OK:
+        return answer
+    told = answer if isinstance(answer, dict) else {}
+    kind: type[DwError] = Unavailable if response.status in {429, 503} else Unauthenticated
+    raise kind(str(told.get("code", "login.refused")), str(told.get("message", f"status {response.status}")))
