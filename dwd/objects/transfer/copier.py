@@ -117,7 +117,7 @@ class Copier:
         async with self._opened(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
-            headers = self._headers(reader.info, wanted)
+            headers = self._headers(replace(reader.info, etag=wanted.etag), wanted)
             body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         return True
