@@ -35,6 +35,13 @@ class BucketPlanner:
         classes = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
         self._classes = {one.name for one in classes.classes}
 
+    def differs(self, name: str, files: Mapping[str, str]) -> bool:
+        """Returns whether a bucket's settings are not those of the export, and plans nothing."""
+        real, self._plan = self._plan, (scratch := Plan(self._client))
+        self.plan(name, files)
+        self._plan = real
+        return bool(scratch.steps or scratch.final_steps or scratch.conflicts)
+
     def plan(self, name: str, files: Mapping[str, str]) -> None:
         plan, client, found = self._plan, self._client, self._existing.get(name)
         now = client.configuration_pb.BucketConfigurationInfo(versioning="off")
@@ -54,13 +61,12 @@ class BucketPlanner:
                 change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
                 plan.add("bucket setting", client.keys.SetBucketAtRest, change)
         self._versioning(name, files.get("versioning.xml", ""), now.versioning)
-        if not now.object_lock:
-            self._document(name, "object-lock", files.get("object-lock.xml", ""))
-        if not now.tagging:
-            self._document(name, "tagging", files.get("tagging.xml", ""))
+        if lock := files.get("object-lock.xml"):
+            self._document(name, "object-lock", lock, replaces=now.object_lock)
+        self._document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(now.tagging))
         self._policy(name, files.get("policy.json", ""), now.policy)
         self._lifecycle(name, _BOOKKEEPING.sub("", files.get("lifecycle.xml", "")))
-        self._quota(name, files.get("quota.json", ""))
+        self._quota(name, files.get("quota.json", ""), exists=found is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
 
@@ -73,7 +79,7 @@ class BucketPlanner:
 
     def _versioning(self, name: str, document: str, now: str) -> None:
         """A suspended bucket has versions too, so it keeps them from the start."""
-        if (status := _element(document, "Status")) and now == "off":
+        if (status := _element(document, "Status")) and (now == "off" or (now, status) == ("suspended", "Enabled")):
             self._document(name, "versioning", _ENABLED)
         if status == "Suspended":
             self._document(name, "versioning", _SUSPENDED, is_final=True)
@@ -113,25 +119,30 @@ class BucketPlanner:
         else:
             self._document(name, "lifecycle", document, is_final=True)
 
-    def _quota(self, name: str, document: str) -> None:
+    def _quota(self, name: str, document: str, *, exists: bool) -> None:
         client = self._client
         with suppress(ValueError, TypeError, AttributeError):
             found = json.loads(document or "{}") or {}
-            if size := int(found.get("size") or found.get("quota") or 0):
+            size = int(found.get("size") or found.get("quota") or 0)
+            shown = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name)
+            if size and not (exists and client.ask(client.lifecycle.ShowQuota, shown).bytes == size):
                 request = client.lifecycle_pb.SetQuotaRequest(holder="bucket", name=name, bytes=size)
-                self._plan.add("quota", client.lifecycle.SetQuota, request, is_final=True)
+                self._plan.add("quota", client.lifecycle.SetQuota, request, after=name)
             return
         self._plan.omissions.append(f"bucket {name}: its quota, which cannot be read")
 
-    def _document(self, name: str, kind: str, document: str, *, is_final: bool = False) -> None:
+    def _document(self, name: str, kind: str, document: str, *, is_final: bool = False, replaces: bool = False) -> None:
         plan, client = self._plan, self._client
-        if not document:
+        if not (document or replaces) or (checked := plan.check(kind, document, name)).unchanged:
             return
-        if problem := plan.check(kind, document, name).problem:
-            plan.omissions.append(f"bucket {name}: its {kind} configuration: {problem}")
-            return
-        request = client.configuration_pb.BucketDocumentRequest(bucket=name, kind=kind, document=document)
-        plan.add("bucket setting", client.configuration.SetBucketConfiguration, request, is_final=is_final)
+        if checked.problem:
+            plan.omissions.append(f"bucket {name}: its {kind} configuration: {checked.problem}")
+        elif replaces and name not in self._ours:
+            plan.conflicts.append(f"bucket {name} has another {kind} configuration; make both the same")
+        else:
+            request = client.configuration_pb.BucketDocumentRequest(bucket=name, kind=kind, document=document)
+            method = client.configuration.SetBucketConfiguration
+            plan.add("bucket setting", method, request, after=name if is_final else "")
 
 
 def _element(document: str, name: str) -> str:

@@ -1,18 +1,18 @@
 """Plans the users, keys, groups and policies of a MinIO export.
 
-Invariant: no key gets a right that it lacks in MinIO. A user who would lose a policy with a Deny is created disabled.
+Invariant: no key gets a right that it lacks in MinIO. A user who would lose a policy with a Deny is disabled.
 """
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import means_the_same, translate
+from dwctl.migration.minio_policies import means_the_same, narrowings, translate
 from dwctl.migration.plan import Plan
 from dwd.base.units import first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
@@ -22,14 +22,16 @@ if TYPE_CHECKING:
 
 ROOT_POLICY = "minio-root"
 _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]}
+OWN_KEY_PREFIX = "DWAK"
 REFERENCES_MAX = 20
 """A user or a group has at most so many policies, and a user so many groups."""
 
 
 class IdentityPlanner:
-    """`root` is the name of MinIO's root user, or empty."""
+    """`root` is the name of MinIO's root user, or empty. The users in `kept` are left as they are."""
 
-    def __init__(self, plan: Plan, export: IamExport, root: str) -> None:
+    def __init__(self, plan: Plan, export: IamExport, root: str, kept: Collection[str]) -> None:
+        self._kept = kept
         self._plan, self._export, self._root, self._client = plan, export, root, plan.client
         client, everything = plan.client, plan.client.iam_pb.ListIamRequest()
         self._users = {one.name: one for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users}
@@ -40,6 +42,7 @@ class IdentityPlanner:
         """The name in dwd of each policy that is carried."""
         self._lost_denials: set[str] = set()
         self._by_user_name: set[str] = set()
+        self._narrowed = defaultdict[str, list[str]](list)
         self._claimed: dict[tuple[str, str], str] = {}
 
     def plan(self) -> None:
@@ -65,6 +68,11 @@ class IdentityPlanner:
         if outside:
             hint = "create roles for them with `dwctl role create`"
             self._plan.omissions.append(f"the rights of {first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
+        for name, user in self._users.items():
+            is_moved = any(key.id.lower() == name for key in user.keys) and user.no_new_buckets
+            if is_moved and user.enabled and ("user", name) not in self._claimed and name not in self._kept:
+                self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_or_keep(name)}")
+        self._plan.notes += [f"under {first_few(names)}, {what}" for what, names in self._narrowed.items()]
 
     def _policy(self, name: str, policy: object, *, is_used: bool) -> None:
         plan, client, translated = self._plan, self._client, translate(policy)
@@ -76,6 +84,8 @@ class IdentityPlanner:
             (plan.omissions if is_used else plan.notes).append(f"policy {name} cannot be honored: {problem}")
             self._lost_denials |= {name} if translated.denies else set()
             return
+        for what in dict.fromkeys(narrowings(translated.document) if is_used else ()):
+            self._narrowed[what].append(f"policy {name}")
         here = self._name("policy", name)
         if here in self._policies and self._policies[here].built_in and not self._has(here, translated.document):
             here = self._name("policy", name, prefix="minio-")
@@ -109,25 +119,31 @@ class IdentityPlanner:
         self, name: str, keys: list[Key], policies: tuple[str, ...], groups: dict[str, str], *, enabled: bool
     ) -> None:
         plan, client, here = self._plan, self._client, self._name("user", name)
+        if here in self._kept:
+            plan.notes.append(f"user {here} is left as it is")
+            return
         attached, found = self._carried(f"user {name}", policies), self._users.get(here)
         if len(groups) > REFERENCES_MAX:
             plan.conflicts.append(f"user {name} is in over {REFERENCES_MAX} groups; merge some in MinIO")
         if found is None:
             plan.add("user", client.stub.CreateUser, client.pb.CreateUserRequest(name=here, no_new_buckets=True))
             found = client.pb.User(enabled=True, no_new_buckets=True)
-        elif not _is_migrated(found, keys, attached, groups.values()):
-            plan.conflicts.append(f"user {here} exists with other keys or more rights; delete it, or remove those")
+        elif more := list(_surplus(found, keys, attached, groups.values())):
+            plan.conflicts.append(
+                f"user {here} has {first_few(more)}, unlike the export; remove that, {_or_keep(here)}"
+            )
             return
         held = {*policies, *(one for group in groups for one in self._policies_of_group(group))}
         is_renamed = here != name
         unsafe = sorted(held & self._lost_denials | (held & self._by_user_name if is_renamed else set()))
-        is_new = not any(key.id in self._holders for key in keys)
         if unsafe and enabled:
-            why = (
-                f"policy {first_few(unsafe)} would not limit it as in MinIO; review it, then `dwctl user enable {here}`"
+            then = f"limit and enable it yourself, and pass --keep-user {here} from then on"
+            plan.omissions.append(
+                f"user {name} is disabled, because policy {first_few(unsafe)} would not limit it; {then}"
             )
-            plan.omissions.append(f"user {name} is disabled, because {why}")
-        must_disable = found.enabled and (not enabled or (bool(unsafe) and is_new))
+        elif enabled and not found.enabled:
+            plan.notes.append(f"user {here} is disabled here, and stays so")
+        must_disable = found.enabled and (not enabled or bool(unsafe))
         if must_disable or not found.no_new_buckets:
             request = client.pb.SetUserRequest(name=here, enabled=False if must_disable else None, no_new_buckets=True)
             plan.add("user setting", client.stub.SetUser, request)
@@ -146,10 +162,8 @@ class IdentityPlanner:
         if holder is not None:
             if holder != user:
                 plan.conflicts.append(f"key {key.id} exists, and belongs to user {holder}; delete it")
-            elif is_off and any(one.id == key.id and one.enabled for one in self._users[user].keys):
-                plan.add(
-                    "key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False)
-                )
+            else:
+                self._existing_key(key, next(one for one in self._users[user].keys if one.id == key.id), is_off=is_off)
             return
         if is_off:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
@@ -168,6 +182,22 @@ class IdentityPlanner:
             user=user, id=key.id, secret=key.secret, expires_unix_ms=key.expires_unix_ms, policy=policy
         )
         plan.add("key", client.stub.CreateAccessKey, request)
+
+    def _existing_key(self, key: Key, found: admin_pb2.AccessKey, *, is_off: bool) -> None:
+        plan, client = self._plan, self._client
+        if not found.enabled:
+            plan.notes += [] if is_off else [f"key {key.id} is disabled here, and stays so"]
+        elif is_off:
+            plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
+        elif found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):
+            then = f"delete it with `dwctl key delete {key.id}`, and it is created again"
+            plan.conflicts.append(f"key {key.id} has another policy or expiry than in the export; {then}")
+
+    def _has_limit(self, found: admin_pb2.AccessKey, policy: object) -> bool:
+        if policy is None or not found.has_policy:
+            return policy is None and not found.has_policy
+        stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=found.id))
+        return means_the_same(stored.policy, translate(policy).document or "{}")
 
     def _problem_of_field(self, field: str, value: str) -> str:
         client = self._client
@@ -193,8 +223,17 @@ class IdentityPlanner:
         return here
 
 
-def _is_migrated(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> bool:
-    """Returns whether an existing user can be one that an earlier run has created."""
-    shares_keys = not found.keys or not {one.id for one in found.keys}.isdisjoint(one.id for one in keys)
-    has_no_more = set(found.policies) <= set(policies) and set(found.groups) <= set(groups) and not found.roles
-    return not found.admin and shares_keys and has_no_more
+def _surplus(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> Iterator[str]:
+    """Yields what an existing user has beyond the export. A user who was moved may have got a key of dwd's own since."""
+    exported = {one.id for one in keys}
+    is_moved = any(one.id in exported for one in found.keys)
+    others = (one.id for one in found.keys if one.enabled and one.id not in exported)
+    yield from ["the rights of an administrator"] if found.admin else []
+    yield from (f"key {one}" for one in others if not (is_moved and one.startswith(OWN_KEY_PREFIX)))
+    yield from (f"policy {one}" for one in sorted(set(found.policies) - set(policies)))
+    yield from (f"group {one}" for one in sorted(set(found.groups) - set(groups)))
+    yield from (f"role {one}" for one in found.roles)
+
+
+def _or_keep(user: str) -> str:
+    return f"or pass --keep-user {user}"

@@ -4,6 +4,7 @@ MinIO departs from AWS in these ways, and dwd does not:
 
 * the resource `BUCKET/*` also covers requests for the bucket itself;
 * an action on an object also covers its versions, and ListBucket also allows listing them;
+* the rights on a bucket's policy also decide on ACLs;
 * a bucket policy is consulted only for requests that are not signed.
 
 Invariant: nothing is left out that could refuse a request to dwd.
@@ -12,7 +13,9 @@ Invariant: nothing is left out that could refuse a request to dwd.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Any
 
 from dwd.base.frozen import frozen
@@ -21,9 +24,14 @@ _ARN = "arn:aws:s3:::"
 _WITH_VERSIONS = {
     "s3:GetObject": "s3:GetObjectVersion",
     "s3:DeleteObject": "s3:DeleteObjectVersion",
+    "s3:ListBucket": "s3:ListBucketVersions",
     "s3:GetObjectTagging": "s3:GetObjectVersionTagging",
     "s3:PutObjectTagging": "s3:PutObjectVersionTagging",
     "s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
+}
+_REFUSED_WITH = {
+    "s3:GetBucketPolicy": ("s3:GetBucketAcl", "s3:GetObjectAcl", "s3:GetObjectVersionAcl"),
+    "s3:PutBucketPolicy": ("s3:PutBucketAcl", "s3:PutObjectAcl", "s3:PutObjectVersionAcl"),
 }
 _ONLY_IN_MINIO = frozenset(
     {
@@ -63,6 +71,19 @@ def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
     return Translation(document=document, dropped=tuple(dict.fromkeys(dropped)), denies=denies)
 
 
+def narrowings(document: str) -> Iterator[str]:
+    """Yields what a translated policy, which the cluster accepts, allows only in MinIO."""
+    allowing = [one for one in json.loads(document)["Statement"] if one.get("Effect") == "Allow"]
+    actions = [action for one in allowing for action in one.get("Action", ())]
+    for action, need in (("s3:PutObject", "an upload with tags"), ("s3:GetObject", "a copy of a tagged object")):
+        if _covers(actions, action) and not _covers(actions, f"{action}Tagging"):
+            yield f"{need} also needs {action}Tagging"
+    for resources in (one.get("Resource", ()) for one in allowing):
+        for bucket in (one.removeprefix(_ARN).removesuffix("/*") for one in resources if one.endswith("/*")):
+            if "/" not in bucket and _ARN + bucket not in resources:
+                yield f"{bucket}/* covers only objects, not listing"
+
+
 def means_the_same(one: str, other: str) -> bool:
     """Compares two documents without regard to the order of their lists."""
     return bool(_sorted(json.loads(one)) == _sorted(json.loads(other)))
@@ -75,7 +96,7 @@ def _statement(given: dict[str, Any], dropped: list[str]) -> dict[str, Any] | No
         foreign = [one for one in actions if one in _ONLY_IN_MINIO or one.startswith(_OTHER_SERVICES)]
         dropped += sorted(foreign)
         own = [one for one in actions if one not in foreign]
-        statement[name] = _with_versions(own, grants=allows and name == "Action")
+        statement[name] = _with_versions(own, grants=allows and name == "Action", refuses=allows != (name == "Action"))
     if statement.get("Action") == []:
         return None
     if statement.get("NotAction") == []:
@@ -85,18 +106,20 @@ def _statement(given: dict[str, Any], dropped: list[str]) -> dict[str, Any] | No
     return statement
 
 
-def _with_versions(actions: list[str], *, grants: bool) -> list[str]:
+def _with_versions(actions: list[str], *, grants: bool, refuses: bool) -> list[str]:
     """In MinIO, allowing DeleteObjectVersion alone allows nothing, and GetObjectVersion implies GetObject."""
-
-    def covers(action: str) -> bool:
-        return any(fnmatchcase(action, pattern) for pattern in actions)
-
-    implied = {**_WITH_VERSIONS, **({"s3:ListBucket": "s3:ListBucketVersions"} if grants else {})}
-    if "s3:GetObjectVersion" in actions and not covers("s3:GetObject"):
+    if "s3:GetObjectVersion" in actions and not _covers(actions, "s3:GetObject"):
         actions = [*actions, "s3:GetObject"]
-    if grants and not covers("s3:DeleteObject"):
+    if grants and not _covers(actions, "s3:DeleteObject"):
         actions = [one for one in actions if one != "s3:DeleteObjectVersion"]
-    return sorted([*actions, *(more for action, more in implied.items() if covers(action) and not covers(more))])
+    covers = partial(_covers, actions)
+    implied = [*_WITH_VERSIONS.items()]
+    implied += [(action, more) for action, each in _REFUSED_WITH.items() for more in each if refuses]
+    return sorted([*actions, *(more for action, more in implied if covers(action) and not covers(more))])
+
+
+def _covers(patterns: list[str], action: str) -> bool:
+    return any(fnmatchcase(action, pattern) for pattern in patterns)
 
 
 def _with_buckets(resources: list[str], *, grants: bool) -> list[str]:

@@ -23,15 +23,18 @@ class Plan:
     steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
     """Each has a noun for what it adds. Their order keeps a key from ever having more rights than it should."""
     final_steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
-    """These wait until all objects are here, because they would delete or refuse some."""
+    """Each has its bucket. They wait until its objects are here, because they would delete or refuse some."""
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
     """What is not carried. The operator has to accept these."""
     conflicts: list[str] = field(default_factory=list)
     """What the cluster already has in another form. These stop the migration."""
 
-    def add(self, noun: str, method: Callable[..., Any], request: object, *, is_final: bool = False) -> None:
-        (self.final_steps if is_final else self.steps).append((noun, partial(self.client.change, method, request)))
+    def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
+        """With `after`, the step waits until that bucket is finished."""
+        (self.final_steps if after else self.steps).append(
+            (after or noun, partial(self.client.change, method, request))
+        )
 
     def check(self, kind: str, document: str, bucket: str = "") -> CheckDocumentReply:
         """Asks the cluster whether it would accept a document."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from dwctl.jobs import follow_job, given, require_done, start_job
+from dwctl.jobs import follow_job, given, start_job
 from dwctl.output import Output
 from dwctl.session import Client
 from dwd.base.errors import DwError, OutcomeUnknown
@@ -22,7 +22,8 @@ IMPORTS_AT_ONCE = 4
 class Transfers:
     """`results` has the conclusion of each bucket's import, and `failures` its error."""
 
-    def __init__(self, client: Client, sink: Output, remote: str, *, rate: str) -> None:
+    def __init__(self, client: Client, sink: Output, remote: str, *, rate: str, force: bool) -> None:
+        self._force = force
         self._client, self._sink, self._remote, self._rate = client, sink, remote, rate
         self.results: dict[str, str] = {}
         self.failures: dict[str, str] = {}
@@ -31,10 +32,21 @@ class Transfers:
         """Returns the buckets that a job has filled from this remote, as far as the cluster remembers."""
         return {job.arguments["here"] for kind in (IMPORT, MIRROR) for job in self._jobs(kind, over=True)}
 
+    def finished(self) -> set[str]:
+        """Returns the buckets whose latest import was a final one, and has succeeded."""
+        latest = {job.arguments["here"]: job for job in reversed(list(self._jobs(IMPORT, over=True)))}
+        return {name for name, job in latest.items() if job.state == "done" and job.arguments.get("delete") == "yes"}
+
+    def at_source(self) -> set[str]:
+        request = self._client.remotes_pb.ListRemoteBucketsRequest(name=self._remote)
+        return set(self._client.ask(self._client.remotes.ListRemoteBuckets, request).buckets)
+
+    def mirrored(self) -> set[str]:
+        return {job.arguments["here"] for job in self._jobs(MIRROR, over=False)}
+
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
         """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room."""
-        mirrored = {job.arguments["here"] for job in self._jobs(MIRROR, over=False)}
-        left = []
+        mirrored, left = self.mirrored(), []
         for bucket in self._import([one for one in buckets if one not in mirrored], is_final=False):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
@@ -43,16 +55,16 @@ class Transfers:
                 left.append(bucket)
         return left
 
-    def finish(self, buckets: Sequence[str]) -> None:
-        """Ends the mirrors, and copies until a whole pass finds no difference."""
+    def finish(self, buckets: Sequence[str], gone: Collection[str]) -> Iterator[str]:
+        """Ends the mirrors, also of those that are `gone`. Yields each bucket once a whole pass finds no difference."""
         client = self._client
         jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind, over=False))
-        running = [job.job for job in jobs if job.arguments["here"] in buckets]
+        running = [job.job for job in jobs if job.arguments["here"] in {*buckets, *gone}]
         for job in running:
             _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
         for job in running:
-            _ = follow_job(client, self._sink, job)
-        _ = list(self._import(buckets, is_final=True))
+            _ = follow_job(client, Output(as_json=True), job)
+        yield from self._import(buckets, is_final=True)
 
     def _import(self, buckets: Sequence[str], *, is_final: bool) -> Iterator[str]:
         """Yields each bucket that was copied whole. One that fails does not stop the others."""
@@ -60,7 +72,8 @@ class Transfers:
             started = {}
             for bucket in buckets[first : first + IMPORTS_AT_ONCE]:
                 try:
-                    started[bucket] = self._start(IMPORT, bucket, delete="yes" if is_final else "")
+                    flags = {"delete": "yes" if is_final else "", "best_effort": "yes" if self._force else ""}
+                    started[bucket] = self._start(IMPORT, bucket, **flags)
                 except OutcomeUnknown:
                     raise
                 except DwError as error:
@@ -68,13 +81,14 @@ class Transfers:
             for bucket, job in started.items():
                 self._sink.note(f"bucket {bucket}: {job}")
                 ended = follow_job(self._client, self._sink, job)
-                try:
-                    require_done(ended)
-                except DwError as error:
-                    self.failures[bucket] = error.message
-                else:
+                if ended.state == "done":
                     self.results[bucket] = ended.result
                     yield bucket
+                else:
+                    is_empty = ended.error_code == "transfer.empty_source"
+                    self.failures[bucket] = (
+                        "it is empty in MinIO" if is_empty else ended.error or f"{job} is {ended.state}"
+                    )
 
     def _start(self, kind: str, bucket: str, **more: str) -> str:
         arguments = given(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)

@@ -44,6 +44,7 @@ def feature_context(
         scrub=background.storage.host.scrub,
         latencies=background.store.latencies,
         depots=background.tiers,
+        remotes=background.remotes,
         regions=background.regions.context,
         shards=background.shards,
         survival=background.survival,

@@ -34,6 +34,7 @@ POLICIES = {
     "tidy": policy(
         *(("Allow", action, "docs/*") for action in ("DeleteObject", "GetObjectTagging", "GetObjectVersion"))
     ),
+    "blind": policy(("Allow", "ListBucket", "docs"), ("Allow", "GetObject", "docs/*"), ("Deny", "ListBucket", "docs")),
     "ldap": policy(("Deny", "GetObject", "docs/*"), Condition={"StringEquals": {"ldap:username": "x"}}),
 }
 COMMANDS = """
@@ -42,6 +43,8 @@ retention set --default governance 1d old/locked
 mb --with-versioning old/docs
 mb old/public
 mb old/paused
+mb old/queue
+cp policy.json old/queue
 anonymous set download old/public
 tag set old/public team=web
 encrypt set sse-s3 old/public
@@ -51,6 +54,8 @@ admin user add old Writer s3cr3t-Writer
 admin user add old reader s3cr3t-reader
 admin user add old lister s3cr3t-lister
 admin user add old tidier s3cr3t-tidier
+admin user add old blind s3cr3t-blind
+admin policy attach old blind --user blind
 admin user add old former s3cr3t-former
 admin user add old unsafe s3cr3t-unsafe
 admin group add old staff Writer
@@ -66,7 +71,14 @@ admin user svcacct add old Writer --access-key inherits --secret-key s3cr3t-inhe
 admin user svcacct add old Writer --access-key narrow --secret-key s3cr3t-narrow --policy policy.json
 admin user svcacct add old yardstick --access-key of-root --secret-key s3cr3t-of-root
 """
-KEYS = ("Writer", "reader", "lister", "tidier", "former", "inherits", "narrow", "of-root")
+TIGHTENED = """
+admin user svcacct edit old inherits --policy policy.json
+admin user svcacct rm old lost
+admin user rm old gone
+retention set --default compliance 2d old/locked
+tag set old/public team=shop&site=eu
+"""
+KEYS = ("Writer", "reader", "lister", "tidier", "blind", "former", "inherits", "narrow", "of-root")
 BUCKETS = ("docs", "locked", "paused", "public")
 
 
@@ -199,6 +211,32 @@ def test_move_that_is_killed_at_each_step_goes_on_and_never_widens(sides: Sides)
     assert sides.migrate("--yes", "--accept-omissions").good().json["additions"] == {}
 
 
+def test_what_was_tightened_in_minio_since_is_carried_or_stops_the_move(sides: Sides) -> None:
+    minio, dwctl = sides.minio, sides.node.dwctl
+    for command in ("admin user add old gone s3cr3t-gone", "admin user svcacct add old reader --access-key lost"):
+        minio.mc(*command.split())
+    minio.export()
+    sides.migrate("--yes", "--accept-omissions").good()
+    dwctl("user", "enable", "unsafe").good()
+    for command in TIGHTENED.strip().splitlines():
+        minio.mc(*command.split())
+    minio.export()
+    minio.mc("mb", "old/later")
+    planned = sides.migrate("--dry-run").good().json
+    assert [one.split(";")[0] for one in planned["conflicts"]] == [
+        "key inherits has another policy or expiry than in the export",
+        "user reader has key lost, unlike the export",
+        "user gone is not in the export",
+    ]
+    assert "the buckets later, which are not in the export" in planned["omissions"][-1]
+    assert sides.migrate("--yes", "--accept-omissions").json["error"]["code"] == "migrate.conflict"
+    for command in ("key delete inherits", "key delete lost", "user disable gone"):
+        dwctl(*command.split(), "--yes").good()
+    sides.migrate("--yes", "--accept-omissions").good()
+    with pytest.raises(ClientError, match=r"InvalidAccessKeyId|AccessDenied"):
+        sides.clients("unsafe")[1].list_buckets()
+
+
 def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
     old, new = sides.clients()
     late = old.put_object(Bucket="docs", Key="late", Body=b"x")["VersionId"]
@@ -207,21 +245,32 @@ def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
     old.delete_object(Bucket="docs", Key="late", VersionId=late)
     old.put_object_tagging(Bucket="docs", Key="k", Tagging={"TagSet": [{"Key": "later", "Value": "yes"}]})
     old.put_object_legal_hold(Bucket="locked", Key="big", LegalHold={"Status": "ON"})
-    finished = sides.migrate("--yes", "--accept-omissions", "--finish").good().json
-    assert sorted(finished["buckets"]) == list(BUCKETS)
+    old.delete_object(Bucket="queue", Key="policy.json")
+    new.put_object(Bucket="public", Key="test", Body=b"written too early")
+    refused = sides.migrate("--yes", "--accept-omissions", "--finish").json["error"]["message"]
+    assert "2 buckets are incomplete: public: 1 version differs: 'test'" in refused
+    assert "queue: it is empty in MinIO" in refused
+    new.delete_object(Bucket="public", Key="test")
+    finished = sides.migrate("--yes", "--accept-omissions", "--finish", "--force").good().json["buckets"]
+    assert ("identical" in finished["public"], "finished earlier" in finished["docs"]) == (True, True)
+    assert new.list_objects_v2(Bucket="queue")["KeyCount"] == 0
     for bucket in BUCKETS:
         assert state(new, bucket) == state(old, bucket), bucket
     for method, bucket, field in (
         ("get_bucket_versioning", "paused", "Status"),
         ("get_object_lock_configuration", "locked", "ObjectLockConfiguration"),
-        ("get_bucket_tagging", "public", "TagSet"),
     ):
         assert getattr(new, method)(Bucket=bucket)[field] == getattr(old, method)(Bucket=bucket)[field]
+    assert {one["Value"] for one in new.get_bucket_tagging(Bucket="public")["TagSet"]} == {"shop", "eu"}
     with urlopen(f"http://{sides.node.s3}/public/k", timeout=30) as anonymous:
         assert anonymous.read() == b"replaced"
     (rule,) = new.get_bucket_lifecycle_configuration(Bucket="docs")["Rules"]
     assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     assert int(sides.node.dwctl("bucket", "quota", "docs").good().json["bytes"]) == 1 << 30
+    new.delete_object(Bucket="public", Key="k")
+    again = sides.migrate("--yes", "--accept-omissions").good().json
+    assert not [one for one in again["notes"] if "settings differ" in one]
+    assert new.list_objects_v2(Bucket="public", Prefix="k")["KeyCount"] == 0
     assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
 
 

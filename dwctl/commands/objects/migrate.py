@@ -24,6 +24,7 @@ from dwd.base.units import counted, first_few
 
 app = typer.Typer(no_args_is_help=True)
 MIRROR_SECONDS = 10
+OPTIONS = ("finish", "bucket", "root", "accept_omissions", "keep_user", "force", "again", "rate", "dry_run", "yes")
 
 
 @frozen
@@ -35,6 +36,13 @@ class MigrationOptions:
     root: Annotated[str, typer.Option(help="MinIO's root user, whose service accounts are then carried too.")] = ""
     accept_omissions: Annotated[
         bool, typer.Option("--accept-omissions", help="Continue although the plan names what cannot be carried.")
+    ] = False
+    keep_user: Annotated[list[str] | None, typer.Option(help="Leave this user as it is in dwd; repeatable.")] = None
+    force: Annotated[
+        bool, typer.Option("--force", help="Continue although versions differ, or a bucket has become empty.")
+    ] = False
+    again: Annotated[
+        bool, typer.Option("--again", help="Also copy finished buckets. This brings back what was deleted here.")
     ] = False
     rate: RateOption = ""
     dry_run: DryRunFlag = False
@@ -53,22 +61,18 @@ def minio(
     iam: Annotated[Path, typer.Argument(help="The archive from `mc admin cluster iam export`.")],
     buckets: Annotated[Path, typer.Argument(help="The archive from `mc admin cluster bucket export`.")],
     remote: RemoteOption,
-    options: Annotated[MigrationOptions, "finish", "bucket", "root", "accept_omissions", "rate", "dry_run", "yes"],
+    options: Annotated[MigrationOptions, *OPTIONS],
 ) -> None:
     """Move a MinIO server here, and mirror it until --finish. Run the command again to resume it."""
     export, chosen = read_iam(iam), _chosen(read_buckets(buckets), options.bucket)
-    if all(
-        one.name != remote
-        for one in client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
-    ):
-        raise NotFound("meta.no_such_remote", f"remote {remote[:64]!r} not found", hint="run `dwctl remote add`")
-    plan, transfers = Plan(client), Transfers(client, sink, remote, rate=options.rate)
-    IdentityPlanner(plan, export, options.root).plan()
-    planner = BucketPlanner(plan, transfers.begun())
-    for name, files in chosen.items():
-        planner.plan(name, files)
+    plan, transfers = Plan(client), Transfers(client, sink, remote, rate=options.rate, force=options.force)
+    at_source = transfers.at_source()
+    IdentityPlanner(plan, export, options.root, options.keep_user or ()).plan()
+    due = _plan_buckets(plan, transfers, chosen, at_source, again=options.again)
+    if not options.bucket and (missing := sorted(at_source - chosen.keys())):
+        plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")
     then = "verify them, and end the mirrors" if options.finish else "and mirror them"
-    lines = [*plan.lines(), f"copy all versions in {counted(len(chosen), 'bucket')} from {remote}, {then}"]
+    lines = [*plan.lines(), f"copy all versions in {counted(len(due), 'bucket')} from {remote}, {then}"]
     told = {
         "additions": plan.additions(),
         "notes": plan.notes,
@@ -85,7 +89,7 @@ def minio(
     confirm("migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
         step()
-    advice = _finish(plan, transfers, list(chosen)) if options.finish else _copy(transfers, list(chosen))
+    advice = _finish(plan, transfers, due, at_source) if options.finish else _copy(transfers, due)
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
     sink.value({**told, "buckets": transfers.results}, "\n".join([*results, advice]))
 
@@ -94,6 +98,24 @@ def _chosen(found: Mapping[str, Mapping[str, str]], wanted: list[str] | None) ->
     if missing := sorted(set(wanted or ()) - found.keys()):
         raise NotFound("migrate.bucket", f"the export has no bucket {first_few(missing)}", hint="check --bucket")
     return {name: files for name, files in found.items() if not wanted or name in wanted}
+
+
+def _plan_buckets(
+    plan: Plan, transfers: Transfers, chosen: Mapping[str, Mapping[str, str]], at_source: set[str], *, again: bool
+) -> list[str]:
+    """Returns the buckets that are to be copied."""
+    planner, finished, due = BucketPlanner(plan, transfers.begun()), transfers.finished(), []
+    for name, files in chosen.items():
+        if name in finished and not again:
+            settings = "; its settings differ from the export" if planner.differs(name, files) else ""
+            plan.notes.append(f"bucket {name} is finished, and is left alone unless you pass --again{settings}")
+            transfers.results[name] = "finished earlier, and not compared again"
+        elif name in at_source:
+            planner.plan(name, files)
+            due.append(name)
+    gone = (chosen.keys() | transfers.mirrored()) - at_source - finished
+    plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
+    return due
 
 
 def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
@@ -111,15 +133,18 @@ def _copy(transfers: Transfers, buckets: list[str]) -> str:
     return f"{room if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
 
-def _finish(plan: Plan, transfers: Transfers, buckets: list[str]) -> str:
-    transfers.finish(buckets)
+def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str]) -> str:
+    for bucket in transfers.finish(buckets, transfers.mirrored() - at_source):
+        for step in (step for name, step in plan.final_steps if name == bucket):
+            step()
     _require_whole(transfers)
-    for _, step in plan.final_steps:
-        step()
-    return "the migration is complete\nnext: give the applications the address of this cluster"
+    left = sorted(at_source - transfers.finished() - transfers.results.keys())
+    done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
+    rest = f"; not yet: {first_few(left)}" if left else ""
+    return f"{done}{rest}\nnext: give their applications the address of this cluster"
 
 
 def _require_whole(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
         message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {first_few(failures)}"
-        raise DwError("migrate.incomplete", message, hint="fix the cause, and run the command again")
+        raise DwError("migrate.incomplete", message, hint="fix the cause and run it again, or pass --force")

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from dwd.objects.context import Context
     from dwd.objects.ports import Objects
     from dwd.objects.tiering.remote_tiers import RemoteTiers
+    from dwd.objects.transfer.remotes import Remotes
     from dwd.raft.host.host import Host
     from dwd.raft.quorum_loss.execution import Execution
     from dwd.regions.accounts.sender import AccountSender
@@ -200,6 +201,7 @@ class AdminContext:
     latencies: Latencies
     """How devices have been answering this node."""
     depots: RemoteTiers
+    remotes: Remotes
     regions: RegionContext
     shards: ShardContext
     survival: SurvivalContext

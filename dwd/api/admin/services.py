@@ -329,7 +329,13 @@ BUILT_IN_SERVICES = (
         name="Remotes",
         proto="remotes",
         build="dwd.api.admin.rpc.remotes:RemotesServicer",
-        access={"ListMirrors": READ, "ListRemotes": READ, "RemoveRemote": OPERATE, "SetRemote": OPERATE},
+        access={
+            "ListMirrors": READ,
+            "ListRemoteBuckets": READ,
+            "ListRemotes": READ,
+            "RemoveRemote": OPERATE,
+            "SetRemote": OPERATE,
+        },
     ),
     Service(
         name="Shards",

@@ -8,7 +8,7 @@ The source may be written to meanwhile: what changed is copied by the next sweep
 stop the rest, and fail the job at its end by name.
 
 With `versions`, the sweeps copy every version, and those that verify also compare tags and locks. With `delete` too,
-the job succeeds only if a whole sweep finds no difference.
+the job succeeds only if a whole sweep finds no difference. With `best_effort`, it names the differences and succeeds.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
 """To verify: a source that is still written to never stays the same."""
-REPLACE, VERSIONS, DELETE = "replace", "versions", "delete"
+REPLACE, VERSIONS, DELETE, BEST_EFFORT = "replace", "versions", "delete", "best_effort"
 OLDER, ALL = "older", "all"
 """What of this cluster's objects may be replaced by one of the source that differs."""
 
@@ -78,7 +78,12 @@ class ImportKind:
         """Look again until nothing differs. Raises Conflict when something could not be copied."""
         between, _ = self._read(job.arguments)
         sweep = await self._sweep(job, between, verifies=True)
-        await prove(job, sweep, between.here, must_settle=read_flag(job.arguments, DELETE))
+        try:
+            await prove(job, sweep, between.here, must_settle=read_flag(job.arguments, DELETE))
+        except Conflict as error:
+            if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
+                raise
+            job.conclude(error.message)
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was copied stays; parts of objects that were not go."""
@@ -96,14 +101,18 @@ class ImportKind:
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
             raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
-        return read_pair(self.name, arguments, frozenset({REPLACE, VERSIONS, DELETE})), spec == ALL
+        return read_pair(self.name, arguments, frozenset({REPLACE, VERSIONS, DELETE, BEST_EFFORT})), spec == ALL
 
     async def _sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
         _, replaces_newer = self._read(job.arguments)
         if read_flag(job.arguments, VERSIONS):
             deletes, sides = read_flag(job.arguments, DELETE), await self._places.versions(between)
             options = VersionOptions(
-                prefix=between.prefix, replaces_newer=replaces_newer, deletes=deletes, compares_metadata=verifies
+                prefix=between.prefix,
+                replaces_newer=replaces_newer,
+                deletes=deletes,
+                verifies=verifies,
+                may_empty=read_flag(job.arguments, BEST_EFFORT),
             )
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
         return Sweep(
@@ -135,9 +144,11 @@ def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> 
     named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
     failed = tally.trouble_count - tally.kept
     if failed:
+        differ = counted(failed, "version differs", "versions differ", commas=True)
+        told = differ if noun == "version" else f"{failed:,} of {tally.objects:,} {noun}s were not copied"
         raise Conflict(
             "transfer.incomplete",
-            f"{failed:,} of {tally.objects:,} {noun}s were not copied: {named}",
+            f"{told}: {named}",
             hint="all other objects were copied; fix the cause and start the job again",
         )
     size = format_bytes(tally.bytes)

@@ -81,16 +81,18 @@ class OwnVersions:
             return replace(headers, tags=tags)
 
         named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.describe(*named, change, version=_id(row), deadline=self._soon())
+        _ = await versions.describe(*named, change, version=own_id(row), deadline=self._soon())
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool) -> None:
         named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.lock_version(*named, version=_id(row), retention=retention, hold=hold, deadline=self._soon())
+        _ = await versions.lock_version(
+            *named, version=own_id(row), retention=retention, hold=hold, deadline=self._soon()
+        )
 
     async def delete(self, row: ObjectRow) -> None:
         """Raises PermissionDenied objects.locked."""
         named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.delete_version(*named, _id(row), deadline=self._soon())
+        _ = await versions.delete_version(*named, own_id(row), deadline=self._soon())
 
     def _soon(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS
@@ -140,5 +142,5 @@ def _imported(copy: VersionCopy) -> Imported:
     return Imported(stamp=copy.origin.stamp, is_null=is_null, replaces=copy.there.modified if copy.there else 0)
 
 
-def _id(row: ObjectRow) -> str:
+def own_id(row: ObjectRow) -> str:
     return version_name(NULL_VERSION if row.version == CURRENT else row.version)

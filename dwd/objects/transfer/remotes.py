@@ -15,10 +15,12 @@ from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
-from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.core.answers import read_bucket_names
+from dwd.objects.s3client.core.requests import Keys, Request
 from dwd.objects.s3client.credentials import Credentials, HostCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.remote_features import VERSION, StoredFeatures
+from dwd.runtime.turns import in_turns
 
 ASK_SECONDS = 10.0
 
@@ -56,6 +58,11 @@ class Remotes:
         row = self.row(remote)
         place = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
         return HttpBucket(await self._server(row), self.credentials(row), place, name, self._feature_store(row, name))
+
+    async def bucket_names(self, remote: str) -> list[str]:
+        """Raises NotFound, and what the server answers."""
+        answer = await (await self.bucket(remote, "")).executor.ask(Request(method="GET"))
+        return await in_turns(read_bucket_names(answer.document))
 
     async def probe(self, remote: str, bucket: str, folder: str) -> None:
         """Finds out what a remote supports, unless that is known. It writes below `folder`."""

@@ -33,7 +33,7 @@ from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, enco
 from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_source, plan_key
 from dwd.objects.transfer.histories import histories, history, next_keys
 from dwd.objects.transfer.own_bucket import remote_object
-from dwd.objects.transfer.own_versions import OwnVersions
+from dwd.objects.transfer.own_versions import OwnVersions, own_id
 from dwd.objects.transfer.sweep import KEPT_NEWER, OBJECTS_AT_ONCE, Sweep, empty_source
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
@@ -48,8 +48,10 @@ class VersionOptions:
     prefix: str
     replaces_newer: bool
     deletes: bool
-    compares_metadata: bool = False
-    """Listings show neither tags nor locks, so this takes a request for each version."""
+    verifies: bool = False
+    """Compares tags and locks, with a request for each version. With `deletes`, a client's own version is a failure."""
+    may_empty: bool = False
+    """Whether an empty source may empty the target."""
 
 
 class VersionSweep(Sweep):
@@ -99,7 +101,7 @@ class VersionSweep(Sweep):
         blocked = {one.source.key for one in due if id(one) in latest} - {one.source.key for one in copied}
         older = [one for one in due if id(one) not in latest and one.source.key not in blocked]
         copied += await self._each(older, self._copy_version)
-        compared = [one for one in planned if self._options.compares_metadata and one.is_copied]
+        compared = [one for one in planned if self._options.verifies and one.is_copied]
         edited = await self._each([one for one in compared if not one.source.marker], self._update_metadata)
         self._told = tuple(self._uploads.values())
         self.tally = replace(
@@ -181,8 +183,11 @@ class VersionSweep(Sweep):
             source = await histories(self._remote, page, prefix=prefix, after=after)
             whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
             gone = [rows for key in whole if (rows := deleted_at_source(source[key], page[key]))]
-            if gone and not await next_keys(self._remote, prefix=prefix, after=""):
+            if gone and not self._options.may_empty and not await next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source()
+            if self._options.verifies:
+                own = (row for rows in page.values() for row in rows if not origin_of(row.headers, row.modified))
+                self._troubles += [_failed(row, "it was written here, not in the source") for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
             self.tally, after = self._with_troubles(), next(reversed(page))
             await self._job.report()
@@ -196,13 +201,18 @@ class VersionSweep(Sweep):
 
         for row in rows:
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row)), FailedObject):
-                self._troubles.append(replace(outcome, why=f"cannot delete a version: {outcome.why}"))
+                self._troubles.append(_failed(row, f"the source has deleted it, but {outcome.why}"))
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
     def _with_troubles(self) -> SweepProgress:
         troubles, self._troubles = self._troubles, []
         return self.tally.with_troubles(troubles)
+
+
+def _failed(row: ObjectRow, why: str) -> FailedObject:
+    origin = origin_of(row.headers, row.modified)
+    return FailedObject(key=row.key, why=f"version {origin.version if origin else own_id(row)}: {why}")
 
 
 def _as_object(version: ListedVersion) -> RemoteObject:

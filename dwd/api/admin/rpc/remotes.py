@@ -35,6 +35,11 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
         topology = self._context.meta.view.topology()
         return pb.ListRemotesReply(remotes=[remote_info(row, features_of(topology, row)) for row in rows])
 
+    async def ListRemoteBuckets(
+        self, request: pb.ListRemoteBucketsRequest, context: Context
+    ) -> pb.ListRemoteBucketsReply:
+        return pb.ListRemoteBucketsReply(buckets=await self._context.remotes.bucket_names(request.name))
+
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
         now = self._context.clock.unix_ms()
         return pb.ListMirrorsReply(mirrors=[mirror_info(one, now) for one in mirrors(self._context.meta.view)])

@@ -34,6 +34,7 @@ BYTES_MAX = {
     CORS: CORS_BYTES_MAX,
     TAGGING: TAGGING_BYTES_MAX,
 }
+_OF_THE_RULE = {"field", "rule", "allowed"}
 
 
 class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurationServicer):
@@ -68,11 +69,15 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
             if request.kind in {"policy", "iam-policy"}:
                 policy = await in_turns(read_policy(document, request.bucket if request.kind == "policy" else None))
                 return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
-            _ = await _stored_form(request.kind, document)
+            wanted = await _stored_form(request.kind, document)
         except InvalidArgument as error:
-            details = ", ".join(f"{name} {value}" for name, value in error.fields.items())
+            details = ", ".join(f"{name} {value}" for name, value in error.fields.items() if name not in _OF_THE_RULE)
             return pb.CheckDocumentReply(problem=f"{error.message} ({details})" if details else error.message)
-        return pb.CheckDocumentReply()
+        try:
+            stored = await self._objects.document(self._caller, request.bucket, request.kind, deadline=self._deadline())
+        except NotFound:
+            stored = b""
+        return pb.CheckDocumentReply(unchanged=stored == wanted)
 
     async def _allow_public_policy(self, bucket: str) -> None:
         access = self._objects.access
@@ -118,4 +123,4 @@ async def _stored_form(kind: str, document: bytes) -> bytes:
         return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=await in_turns(read_lifecycle(document))))
     if kind == CORS:
         return cors.encode_rules(await in_turns(cors.read_rules(document)))
-    return encode_tags(await in_turns(read_tags(document, BUCKET_TAGS_MAX)))
+    return encode_tags(dict(sorted((await in_turns(read_tags(document, BUCKET_TAGS_MAX))).items())))

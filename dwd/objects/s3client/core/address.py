@@ -36,8 +36,10 @@ class ServerAddress:
         return replace(self, region=region)
 
     def base(self, bucket: str) -> tuple[str, str]:
-        """Returns the scheme and host of a bucket, and the path before the key."""
+        """Returns the scheme and host of a bucket, and the path before the key. No bucket means the server itself."""
         scheme, host = self._host()
+        if not bucket:
+            return f"{scheme}://{host}", "/"
         if self.virtual_host or (self.is_aws and "." not in bucket):
             return f"{scheme}://{bucket}.{host}", "/"
         return f"{scheme}://{host}", f"/{encode(bucket)}/"

@@ -82,6 +82,11 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
     return (yield from _versions(data, ("Version",)))
 
 
+def read_bucket_names(data: bytes) -> Work[list[str]]:
+    tree = yield from read(data, "ListAllMyBucketsResult")
+    return [text_of(one, "Name") or "" for group in children(tree, "Buckets") for one in children(group, "Bucket")]
+
+
 def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     """Works like `read_versions`, with delete markers. Some servers list those last, so they are put with their key."""
     versions, following = yield from _versions(data, ("Version", "DeleteMarker"))

@@ -50,6 +50,11 @@ class RemotesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteReply.FromString,
                 _registered_method=True)
+        self.ListRemoteBuckets = channel.unary_unary(
+                '/dwd.admin.v1.Remotes/ListRemoteBuckets',
+                request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.FromString,
+                _registered_method=True)
         self.ListMirrors = channel.unary_unary(
                 '/dwd.admin.v1.Remotes/ListMirrors',
                 request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsRequest.SerializeToString,
@@ -83,6 +88,13 @@ class RemotesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRemoteBuckets(self, request, context):
+        """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListMirrors(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -106,6 +118,11 @@ def add_RemotesServicer_to_server(servicer, server):
                     servicer.RemoveRemote,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteReply.SerializeToString,
+            ),
+            'ListRemoteBuckets': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRemoteBuckets,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.SerializeToString,
             ),
             'ListMirrors': grpc.unary_unary_rpc_method_handler(
                     servicer.ListMirrors,
@@ -195,6 +212,33 @@ class Remotes:
             '/dwd.admin.v1.Remotes/RemoveRemote',
             dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoveRemoteReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRemoteBuckets(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Remotes/ListRemoteBuckets',
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,8 @@ class RemotesStub:
     ListRemotes: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListRemotesRequest, _remotes_pb2.ListRemotesReply]
     RemoveRemote: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.RemoveRemoteRequest, _remotes_pb2.RemoveRemoteReply]
     """Removes a remote. Errors: NotFound, Conflict (a job uses the remote)."""
+    ListRemoteBuckets: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListRemoteBucketsRequest, _remotes_pb2.ListRemoteBucketsReply]
+    """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]
 
 @_typing.type_check_only
@@ -58,6 +60,8 @@ class RemotesAsyncStub(RemotesStub):
     ListRemotes: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListRemotesRequest, _remotes_pb2.ListRemotesReply]  # type: ignore[assignment]
     RemoveRemote: _aio.UnaryUnaryMultiCallable[_remotes_pb2.RemoveRemoteRequest, _remotes_pb2.RemoveRemoteReply]  # type: ignore[assignment]
     """Removes a remote. Errors: NotFound, Conflict (a job uses the remote)."""
+    ListRemoteBuckets: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListRemoteBucketsRequest, _remotes_pb2.ListRemoteBucketsReply]  # type: ignore[assignment]
+    """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]  # type: ignore[assignment]
 
 class RemotesServicer(metaclass=_abc_1.ABCMeta):
@@ -88,6 +92,14 @@ class RemotesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_remotes_pb2.RemoveRemoteReply, _abc.Awaitable[_remotes_pb2.RemoveRemoteReply]]:
         """Removes a remote. Errors: NotFound, Conflict (a job uses the remote)."""
+
+    @_abc_1.abstractmethod
+    def ListRemoteBuckets(
+        self,
+        request: _remotes_pb2.ListRemoteBucketsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_remotes_pb2.ListRemoteBucketsReply, _abc.Awaitable[_remotes_pb2.ListRemoteBucketsReply]]:
+        """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
 
     @_abc_1.abstractmethod
     def ListMirrors(
