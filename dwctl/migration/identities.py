@@ -134,6 +134,18 @@ class IdentityPlanner:
             )
             return
         held = {*policies, *(one for group in groups for one in self._policies_of_group(group))}
+        self._standing(name, here, found, held, enabled=enabled)
+        for policy in sorted(set(attached) - set(found.policies)):
+            plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
+        for group in sorted(set(groups.values()) - set(found.groups)):
+            plan.add(
+                "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[here])
+            )
+        for key in keys:
+            self._key(key, here, is_renamed=here != name)
+
+    def _standing(self, name: str, here: str, found: admin_pb2.User, held: set[str], *, enabled: bool) -> None:
+        plan, client = self._plan, self._client
         is_renamed = here != name
         unsafe = sorted(held & self._lost_denials | (held & self._by_user_name if is_renamed else set()))
         if unsafe and enabled:
@@ -147,14 +159,6 @@ class IdentityPlanner:
         if must_disable or not found.no_new_buckets:
             request = client.pb.SetUserRequest(name=here, enabled=False if must_disable else None, no_new_buckets=True)
             plan.add("user setting", client.stub.SetUser, request)
-        for policy in sorted(set(attached) - set(found.policies)):
-            plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
-        for group in sorted(set(groups.values()) - set(found.groups)):
-            plan.add(
-                "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[here])
-            )
-        for key in keys:
-            self._key(key, here, is_renamed=is_renamed)
 
     def _key(self, key: Key, user: str, *, is_renamed: bool) -> None:
         plan, client, holder = self._plan, self._client, self._holders.get(key.id)
@@ -224,7 +228,7 @@ class IdentityPlanner:
 
 
 def _surplus(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> Iterator[str]:
-    """Yields what an existing user has beyond the export. A user who was moved may have got a key of dwd's own since."""
+    """Yields what an existing user has beyond the export. One who was moved may also have keys of dwd's own."""
     exported = {one.id for one in keys}
     is_moved = any(one.id in exported for one in found.keys)
     others = (one.id for one in found.keys if one.enabled and one.id not in exported)

@@ -25,6 +25,7 @@ from tests.s3.second_servers import PROGRAMS, program, running
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 SCRIPT = Path(__file__).parents[1] / "clients/javascript/oidc_provider.mjs"
+TOKEN = r"dwt_[a-z2-7]+_\w+"
 SIGN_ON = ("oidc", "sign-on", "corp", "--client-id=dwd", "--scope=groups", "--role=auditor:groups=staff")
 
 
@@ -123,7 +124,14 @@ def test_dwctl_login_gets_a_context_that_ends_with_single_sign_on(browser: Brows
         login.kill()
     run("dwctl.main", "user", "list", env=own).good()
     assert run("dwctl.main", "user", "create", "x", "--json", env=own).json["error"]["code"] == "access.role"
-    node.dwctl("oidc", "sign-on", "corp", "--off").good()
+    until("the audit log names the person", lambda: "subject=oidc/corp/staff-d" in node.dwctl("audit", "query").out)
+    (token,) = {one for file in tmp_path.rglob("logins/*/*") for one in re.findall(TOKEN, file.read_text())}
+    (tab := new_tab(browser)).goto(f"http://{node.admin}/ui/users")
+    tab.locator("[name=user]").fill("staff-d")
+    tab.locator("[name=key]").fill(token)
+    tab.locator("[name=key]").press("Enter")
+    expect(tab.get_by_role("alert")).to_contain_text("incorrect user or key", ignore_case=True)
+    node.dwctl("oidc", "set", "corp", "--issuer=https://other.example.com", "--audience=dwd").good()
     assert run("dwctl.main", "user", "list", env=own).code != 0
     refused = run("dwctl.main", "login", f"http://{node.admin}", "--json", env=own)
     assert refused.json["error"]["code"] == "sign_on.no_provider"

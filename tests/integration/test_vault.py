@@ -124,6 +124,12 @@ def test_backup_reads_through_vault_and_a_restore_does_not_end_the_protection(va
         vault.connect(first, "pay", "root").good()
         first.dwctl("bucket", "create", "pay", "--named-key=pay").good()
         client_at(first.s3_settings(), f"http://{first.s3}").put_object(Bucket="pay", Key="large", Body=bytes(99_999))
+        for name in (f"key{number}" for number in range(6)):
+            vault.connect(first, name, "root").good()
+            sealed = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": name}
+            client_at(first.s3_settings(), f"http://{first.s3}").put_object(
+                Bucket="pay", Key=name, Body=bytes(99_999), **sealed
+            )
         recipient = first.dwctl("backup", "keygen", identity).good().json["recipient"]
         first.dwctl("backup", "repo", "add", "all", repository, "--recipient", recipient).good()
         first.dwctl("backup", "policy", "set", "all", "--repo", "all").good()

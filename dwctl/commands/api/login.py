@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tempfile
 import time
 from collections.abc import Callable, Mapping
@@ -28,7 +29,7 @@ def login(
     url: Annotated[str, typer.Argument(help="The address of a node's console.")],
     provider: Annotated[str, typer.Option(help="The OIDC provider, if the cluster has several.")] = "",
     ca_file: Annotated[str | None, typer.Option(help="The CA of the console's certificate, in PEM.")] = None,
-    name: Annotated[str, typer.Option(help="Name for the context; default: the host name.")] = "",
+    name: Annotated[str, typer.Option(help="Name for the context; default: HOST-PORT.")] = "",
 ) -> None:
     """Sign in through your identity provider, for 8 hours."""
     from dwctl import console_client
@@ -36,7 +37,7 @@ def login(
     origin = url.removesuffix("/").removesuffix("/ui")
     if not is_origin(origin) or needs_tunnel(origin):
         raise InvalidArgument("login.url", f"invalid address: {url[:80]!r}", hint="use the form https://HOST:PORT")
-    name = name or (urlsplit(origin).hostname or "").replace(":", "-")
+    name = name or re.sub(r"[^\w.]+", "-", urlsplit(origin).netloc).strip("-")
     if Path(name).name != name or name.startswith("."):
         raise InvalidArgument("login.name", f"invalid context name: {name[:80]!r}", hint="use letters and digits")
     post = partial(console_client.post, origin, console_client.client_tls(ca_file))

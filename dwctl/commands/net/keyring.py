@@ -87,8 +87,10 @@ def vault(
     request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
     with blaming(secret_file):
         request.secret = read_secret(secret_file)
+    known = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
+    done = next(("updated" if one.vault else "moved" for one in known if one.name == name), "created")
     made = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
-    sink.value(as_document(made), f"key {name} is protected by {made.vault}; its objects need Vault from now on")
+    sink.value(as_document(made), f"key {name} {done}; its objects need {made.vault}")
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")

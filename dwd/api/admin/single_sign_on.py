@@ -17,7 +17,7 @@ from dwd.base.frozen import frozen
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
-from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, Entity
+from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import new_api_token
@@ -59,7 +59,7 @@ class SingleSignOn:
         view, found = self._context.meta.view, {}
         for kept in self._records.known(view) if view.topology_or_none() is not None else ():
             attributes, settings = view.iam(Entity.PROVIDER, kept.name), kept.value
-            if attributes.get(ISSUER) == settings.issuer:
+            if attributes.get(ISSUER) == settings.issuer and not attributes.get(KEYS):
                 authority = attributes.get(AUTHORITY, "")
                 provider = Provider(issuer=settings.issuer, audiences=(settings.client_id,), authority=authority)
                 found[kept.name] = SignOnProvider(name=kept.name, settings=settings, provider=provider)
@@ -76,12 +76,18 @@ class SingleSignOn:
     async def enable(self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str) -> None:
         """New settings sign out everybody who came through the provider. Raises InvalidArgument, NotFound."""
         _check(client_id, rules, scopes)
-        issuer = (await iam.current(self._context, Entity.PROVIDER, name))[ISSUER]
-        settings = SignOn(issuer=issuer, client_id=client_id, rules=tuple(rules), scopes=tuple(scopes))
+        attributes = await iam.current(self._context, Entity.PROVIDER, name)
+        if attributes.get(KEYS):
+            message = f"provider {name} has fixed keys and is never contacted"
+            raise InvalidArgument("sign_on.arguments", message, hint="add it again without --jwks-file")
+        settings = SignOn(issuer=attributes[ISSUER], client_id=client_id, rules=tuple(rules), scopes=tuple(scopes))
         if (old := await self._records.find(name)) is None or old.value != settings:
             await self.disable(name, by=by)
             _ = await self._records.put(name, settings)
         await self._context.meta.refresh_view(deadline=self._context.deadline())
+
+    async def is_configured(self, name: str) -> bool:
+        return await self._records.find(name) is not None
 
     async def disable(self, name: str, *, by: str) -> None:
         """Also revokes the provider's tokens."""

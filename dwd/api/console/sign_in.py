@@ -18,6 +18,7 @@ from dwd.api.rest.authentication import bearer_of, require_in_force
 from dwd.base.errors import Busy, NotFound, Unauthenticated
 from dwd.base.units import counted
 from dwd.base.validation.rates import Rate, Rates
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.net.keys.api_tokens import id_of
 from dwd.net.pki.peers import Peer
@@ -54,6 +55,8 @@ class SignIn:
         except Unauthenticated:
             raise _wrong() from None
         if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
+            raise _wrong()
+        if row.created_by.startswith(SINGLE_SIGN_ON):  # it would begin a session that only the provider may begin
             raise _wrong()
         _ = operator_role(row.role)
         return bearer_of(row), row.name

@@ -38,6 +38,8 @@ VERSION = 19
 KMS_UNAVAILABLE = "objects.kms_unavailable"
 CALL_SECONDS = 3.0
 RETRY_SECONDS = 2.0
+WANTED_SECONDS = 900.0
+"""Background work cannot wait for a key, and may try again later than it is cached. So it is kept fresh this long."""
 ANSWER_BYTES_MAX = 64 * KIB
 LOCAL_BOX_BYTES_MAX = 128
 """The box of a key that the cluster holds itself is shorter, and that of a `VaultKey` longer."""
@@ -105,9 +107,11 @@ class _Cached:
     key: WrappingKey | None = None
     fetched_at: float = -math.inf
     tried_at: float = -math.inf
+    wanted_until: float = -math.inf
     failure: str = ""
     fetching: asyncio.Task[None] | None = None
     eviction: asyncio.TimerHandle | None = None
+    renewal: asyncio.TimerHandle | None = None
 
 
 class VaultKeys:
@@ -124,6 +128,7 @@ class VaultKeys:
         if (key := self._current(cached)) is None or self._age(cached) > cached.wrapped.cache_seconds / 2:
             _ = self._loop.call_soon_threadsafe(self._start_fetch, cached)
         if key is None:
+            cached.wanted_until = self._clock.monotonic() + WANTED_SECONDS
             why = cached.failure or f"it is being fetched from Vault at {cached.wrapped.transit.address}"
             raise Unavailable(KMS_UNAVAILABLE, f"named key {name} is not available: {why}", hint="try again later")
         return key
@@ -166,6 +171,13 @@ class VaultKeys:
             cached.fetched_at = self._clock.monotonic()
             cached.eviction = self._loop.call_later(cached.wrapped.cache_seconds, setattr, cached, "key", None)
         _FETCHES.add(outcome="failed" if cached.failure else "ok")
+        if cached.renewal is not None:
+            cached.renewal.cancel()
+        cached.renewal = self._loop.call_later(cached.wrapped.cache_seconds / 2, self._renew, cached)
+
+    def _renew(self, cached: _Cached) -> None:
+        if self._clock.monotonic() < cached.wanted_until and any(one is cached for one in self._cached.values()):
+            self._start_fetch(cached)
 
 
 async def _transit(transit: Transit, operation: str, body: Mapping[str, str], wanted: str) -> str:

@@ -128,7 +128,11 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.KEYS: request.key_set,
         }
         await _require_usable(oidc.Provider.of(attributes))
+        await self._refresh()
+        old = self._context.meta.view.iam(Entity.PROVIDER, request.name).get(entities.ISSUER)
         await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
+        if old != request.issuer or request.key_set:
+            await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
         return self._provider(request.name)
 
     async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
@@ -144,7 +148,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if request.client_id or request.rules:
             await sign_on.enable(name, request.client_id, list(request.rules), list(request.scopes), by=by)
         else:
-            _ = await iam.current(self._context, Entity.PROVIDER, name)
+            if not await sign_on.is_configured(name):  # another region may have deleted its provider
+                _ = await iam.current(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
             await self._refresh()
         return self._provider(name)

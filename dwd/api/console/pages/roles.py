@@ -24,7 +24,7 @@ async def _create(view: View, form: Arguments) -> Done:
         users=form.words("users"),
         provider=form["provider"].strip(),
         claims=[line.strip() for line in form["claims"].splitlines() if line.strip()],
-        seconds_max=int(parse_duration(form["duration"])) if form["duration"].strip() else 0,
+        seconds_max=min(int(parse_duration(form["duration"])), 2**31 - 1) if form["duration"].strip() else 0,
     )
     return Done(message=f"Created role {role.arn}.")
 

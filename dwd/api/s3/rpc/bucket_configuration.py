@@ -13,7 +13,7 @@ from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, r
 from dwd.api.s3.core.versions import read_versioning
 from dwd.api.s3.operations.bucket_documents import CORS_BYTES_MAX, LIFECYCLE_BYTES_MAX, TAGGING, TAGGING_BYTES_MAX
 from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.objects.access.document import read_policy
@@ -50,6 +50,11 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
         stored = await _stored_form(request.kind, request.document.strip().encode())
+        if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
+            kept = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
+            wanted = lifecycle_rules.decode_rules(stored)
+            small_objects = lifecycle_rules.decode_rules(kept).small_objects if kept else wanted.small_objects
+            stored = lifecycle_rules.encode_rules(replace(wanted, small_objects=small_objects))
         await self._objects.set_document(self._caller, request.bucket, request.kind, stored, deadline=self._deadline())
         return await self._info(request.bucket)
 
@@ -57,6 +62,8 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         access, bucket = self._objects.access, request.bucket
         if document := request.document.strip().encode():
             if request.allow_public and is_public_policy(await in_turns(read_policy(document, bucket))):
+                with suppress(PermissionDenied):  # the block stays if anything else is wrong
+                    await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
                 await self._allow_public_policy(bucket)
             await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
         else:
@@ -113,6 +120,16 @@ async def _stored_form(kind: str, document: bytes) -> bytes:
         raise InvalidArgument("bucket.kind", f"unknown kind {kind[:32]!r}", hint=f"use one of {', '.join(BYTES_MAX)}")
     if len(document) > BYTES_MAX[kind]:
         raise InvalidArgument("bucket.document", f"the document is larger than {BYTES_MAX[kind]:,} bytes")
+    try:
+        return await _encoded(kind, document)
+    except InvalidArgument as error:
+        if error.code != "s3.malformed_xml":  # which REST takes for a body that is too large
+            raise
+        hint = f"use the XML of S3's {kind} configuration"
+        raise InvalidArgument("bucket.document", error.message, hint=hint, **error.fields) from None
+
+
+async def _encoded(kind: str, document: bytes) -> bytes:
     if kind == VERSIONING:
         return ENABLED if await in_turns(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
     if kind == OBJECT_LOCK:

@@ -18,7 +18,9 @@ from dwd.meta.core.shard.changelog.commands import VersionImage
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.objects.at_rest import ObjectKeys, owner_of
 from dwd.regions.replication.payload_codec import bare_content
+from dwd.runtime.concurrency import for_each_concurrent
 
+KEYS_AT_ONCE = 32
 DELETED_BUCKETS_MAX = 10_000
 _SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Part.REMOTES, Part.QUOTAS})
 
@@ -54,6 +56,7 @@ class ScopeWatcher:
         if self._deleted > DELETED_BUCKETS_MAX:
             self.forget_deleted()
         self._latest = latest = await save_control(self._dr, self._scope)
+        await for_each_concurrent(latest.vault_keys, self._keys.load, at_once=KEYS_AT_ONCE)
         for row in filter(None, (meta.view.bucket(one.name) for one in latest.buckets)):
             self._rows.setdefault(row.name, {})[row.created] = row
         self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)

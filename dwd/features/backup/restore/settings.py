@@ -25,6 +25,7 @@ from dwd.features.backup.control import FRAMEWORKS
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import (
     NO_QUOTA,
     ChangeIam,
@@ -270,7 +271,7 @@ class Settings:
     def _tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
         restored = (user for user in control.users if not self._differs(user) and not self._iam.lacking(dict(user.iam)))
         users = {"", *(user.name for user in restored)}
-        for row in control.tokens:
+        for row in (one for one in control.tokens if not one.created_by.startswith(SINGLE_SIGN_ON)):
             if row.user in users and row.expires_unix_ms > self._dr.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
                 yield CreateApiToken(
                     token=row.token,

@@ -40,6 +40,7 @@ class Safeguards:
             "Admin/CreateBucket": _keep_encryption,
             "Backups/RemoveBackupPolicy": self._keep_backups,
             "Browsing/ShareObject": _share_nothing,
+            "BucketConfiguration/SetBucketPolicy": self._keep_private,
             "Conflicts/ResolveConflict": _merge_nowhere_else,
             "Conflicts/SetConflictStrategy": _merge_nowhere_else,
             "DeleteBucketEncryption": _keep_encryption,
@@ -123,7 +124,8 @@ class Safeguards:
     def _keep_private(self, request: Request, switches: Switches) -> None:
         """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""
         framework = switches.guard(request.bucket).get(CheckId.EGRESS)
-        if framework and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
+        lifts = getattr(request.message, "allow_public", True)
+        if framework and lifts and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
             what, hint = "public access must stay blocked", "list each user in the bucket policy instead"
             raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 

@@ -6,6 +6,7 @@ import asyncio
 import base64
 import json
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 from aiohttp import web
@@ -91,3 +92,13 @@ async def test_vault_that_is_slow_or_answers_nonsense_yields_no_key(
         with pytest.raises(Unavailable, match=why) as raised:
             await site.key()
     assert (site.calls <= 1, "s3cr3t" in raised.value.message) == (True, False)
+
+
+async def test_key_that_background_work_missed_is_kept_fresh_for_its_next_try(site: Site) -> None:
+    wrapped = replace(vault.open_vault_key(site.ring, "pay", site.box), cache_seconds=1)
+    box = OpenedKeys(site.ring, purpose=NAMED_PURPOSE).seal("pay", to_json(wrapped))
+    with pytest.raises(Unavailable, match="is being fetched"):
+        site.keys.get("pay", box)
+    async with asyncio.timeout(30):
+        while site.calls < 3:  # noqa: ASYNC110 - nothing announces a fetch
+            await asyncio.sleep(0.05)

@@ -36,8 +36,8 @@ def identify(request: Request, peer: Peer, role: Role | None) -> None:
     request.who, request.role = str(peer), "" if role is None else role_name(role)
     request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
     request.certificate = peer.key.hex()
-    if peer.person and (note := f"person={peer.person}") not in request.notes:
-        request.notes = f"{request.notes} {note}".lstrip()
+    if peer.person and (note := f"subject={peer.person} ") not in request.notes:
+        request.notes += note
 
 
 class GrpcInterceptor:
@@ -112,13 +112,13 @@ class GrpcInterceptor:
             tls_version="1.2",
             headers=headers,
         )
+        is_known = method in METHODS
+        request = calls.call_of(request, method.removeprefix(PREFIX)) if is_known else request.next(method, Effect.LOOK)
         if peer is None:
             request.credential = id_in_header(headers.get("authorization", ""))
         else:
             identify(request, peer, self._role(peer))
-        if method in METHODS:
-            return calls.call_of(request, method.removeprefix(PREFIX))
-        return request.next(method, Effect.LOOK)
+        return request
 
     def _role(self, peer: Peer) -> Role | None:
         if peer.kind in {PeerKind.OPERATOR, PeerKind.BEARER}:

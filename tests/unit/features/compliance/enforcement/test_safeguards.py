@@ -20,6 +20,7 @@ from dwd.features.compliance.enforcement.core.grants import GrantRole
 from dwd.meta.core.control.job_rows import arguments_of
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.pb.admin.v1 import backups_pb2, conflicts_pb2, drills_pb2, jobs_pb2, keys_pb2
+from dwd.pb.admin.v1.bucket_configuration_pb2 import SetBucketPolicyRequest
 from tests.unit.features.compliance.enforcement.conftest import Clinic, by_jane, by_operator
 
 
@@ -41,11 +42,14 @@ async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clini
         job("bucket.mirror", {"here": "phi", "outward": "yes"}),
         by_operator("Browsing/ShareObject", object(), effect=Effect.READ, bucket="phi"),
         by_operator("Conflicts/SetConflictStrategy", conflicts_pb2.SetConflictStrategyRequest(hook="h"), bucket="phi"),
+        by_operator("BucketConfiguration/SetBucketPolicy", SetBucketPolicyRequest(allow_public=True), bucket="phi"),
         by_jane(Effect.POLICY, action="DeletePublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutPublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutBucketNotificationConfiguration"),
     ):
         assert await clinic.refused(request) == CheckId.EGRESS, request
+    private = by_operator("BucketConfiguration/SetBucketPolicy", SetBucketPolicyRequest(), bucket="phi")
+    assert not await clinic.refused(private)
     assert not await clinic.refused(job("bucket.mirror", {"here": "phi"}))
     assert not await clinic.refused(job("backup.restore", {"bucket": "phi"}))
     await clinic.enable(Scope(framework=Framework.HIPAA, bucket="lobby"))
@@ -65,7 +69,7 @@ async def test_job_and_its_plan_need_the_grants_that_their_starter_would(clinic:
     await clinic.grant(person="op", role=GrantRole.READER)
     writing = [("bucket.copy", {"from": "phi/b", "to": "phi/a"}), ("bucket.import", {"here": "phi", "prefix": "a"})]
     deleting = [(kind, {"bucket": "phi", "prefix": "a"}) for kind in ("object.delete", "class.dispose")]
-    deleting.append(("bucket.mirror", {"here": "phi", "prefix": "a", "delete": "yes"}))
+    deleting += [(kind, {"here": "phi", "prefix": "a", "delete": "yes"}) for kind in ("bucket.mirror", "bucket.import")]
     for role, jobs in {GrantRole.WRITER: writing, GrantRole.CUSTODIAN: deleting}.items():
         assert {await refused(*one) for one in jobs} == {CheckId.MINIMUM_NECESSARY}
         await clinic.grant(person="op", role=role, prefix="a")
