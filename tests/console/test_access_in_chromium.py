@@ -131,7 +131,9 @@ def test_dwctl_login_gets_a_context_that_ends_with_single_sign_on(browser: Brows
     tab.locator("[name=key]").fill(token)
     tab.locator("[name=key]").press("Enter")
     expect(tab.get_by_role("alert")).to_contain_text("incorrect user or key", ignore_case=True)
-    node.dwctl("oidc", "set", "corp", "--issuer=https://other.example.com", "--audience=dwd").good()
+    (provider,) = node.dwctl("oidc", "list").good().json["providers"]
+    (keys := tmp_path / "keys.json").write_text(tab.request.get(provider["issuer"] + "/jwks").text())
+    node.dwctl("oidc", "set", "corp", "--issuer=http://localhost:1", "--audience=dwd", f"--jwks-file={keys}").good()
     assert run("dwctl.main", "user", "list", env=own).code != 0
     refused = run("dwctl.main", "login", f"http://{node.admin}", "--json", env=own)
     assert refused.json["error"]["code"] == "sign_on.no_provider"
