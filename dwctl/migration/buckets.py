@@ -6,10 +6,14 @@ import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_policies import means_the_same, translate
 from dwctl.migration.plan import Plan
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketConfigurationInfo
 
 _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 _SUSPENDED = _ENABLED.replace("Enabled", "Suspended")
@@ -22,10 +26,12 @@ _TARGETS = {
 
 
 class BucketPlanner:
-    """`ours` are the buckets that this migration has begun to fill."""
+    """Each bucket records how far its migration from `remote` has come."""
 
-    def __init__(self, plan: Plan, ours: set[str]) -> None:
-        self._plan, self._client, self._ours = plan, plan.client, ours
+    def __init__(self, plan: Plan, remote: str) -> None:
+        self._plan, self._client = plan, plan.client
+        self._copying, self._finished = f"copying from {remote}", f"finished from {remote}"
+        self._ours: set[str] = set()
         client = plan.client
         self._existing = {
             one.name: one for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
@@ -35,16 +41,13 @@ class BucketPlanner:
         classes = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
         self._classes = {one.name for one in classes.classes}
 
-    def differs(self, name: str, files: Mapping[str, str]) -> bool:
-        """Returns whether a bucket's settings are not those of the export, and plans nothing."""
-        real, self._plan = self._plan, (scratch := Plan(self._client))
-        self.plan(name, files)
-        self._plan = real
-        return bool(scratch.steps or scratch.final_steps or scratch.conflicts)
+    def is_finished(self, name: str) -> bool:
+        return name in self._existing and self._configuration(name).migration == self._finished
 
     def plan(self, name: str, files: Mapping[str, str]) -> None:
         plan, client, found = self._plan, self._client, self._existing.get(name)
-        now = client.configuration_pb.BucketConfigurationInfo(versioning="off")
+        now = self._configuration(name) if found else client.configuration_pb.BucketConfigurationInfo(versioning="off")
+        self._ours |= {name} if now.migration in {self._copying, self._finished} else set()
         encryption, named_key = self._encryption(name, files.get("bucket-encryption.xml", ""))
         if found is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
@@ -52,14 +55,9 @@ class BucketPlanner:
         elif found.objects and name not in self._ours:
             plan.conflicts.append(f"bucket {name} exists and has objects; empty it, or leave it out with --bucket")
             return
-        else:
-            now = client.ask(
-                client.configuration.GetBucketConfiguration,
-                client.configuration_pb.GetBucketConfigurationRequest(bucket=name),
-            )
-            if encryption and (found.encryption != "on" or (named_key and not found.named_key)):
-                change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
-                plan.add("bucket setting", client.keys.SetBucketAtRest, change)
+        elif encryption and (found.encryption != "on" or (named_key and not found.named_key)):
+            change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
+            plan.add("bucket setting", client.keys.SetBucketAtRest, change)
         self._versioning(name, files.get("versioning.xml", ""), now.versioning)
         if lock := files.get("object-lock.xml"):
             self._document(name, "object-lock", lock, replaces=now.object_lock)
@@ -69,6 +67,13 @@ class BucketPlanner:
         self._quota(name, files.get("quota.json", ""), exists=found is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
+        if name not in self._ours:
+            self._document(name, "migration", self._copying)
+        self._document(name, "migration", self._finished, is_final=True)
+
+    def _configuration(self, name: str) -> BucketConfigurationInfo:
+        request = self._client.configuration_pb.GetBucketConfigurationRequest(bucket=name)
+        return self._client.ask(self._client.configuration.GetBucketConfiguration, request)
 
     def _encryption(self, name: str, document: str) -> tuple[str, str]:
         key = _element(document, "KMSMasterKeyID").removeprefix("arn:aws:kms:")

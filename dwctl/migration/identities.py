@@ -31,7 +31,7 @@ class IdentityPlanner:
     """`root` is the name of MinIO's root user, or empty. The users in `kept` are left as they are."""
 
     def __init__(self, plan: Plan, export: IamExport, root: str, kept: Collection[str]) -> None:
-        self._kept = kept
+        self._kept = {_spelled("user", name) for name in kept}
         self._plan, self._export, self._root, self._client = plan, export, root, plan.client
         client, everything = plan.client, plan.client.iam_pb.ListIamRequest()
         self._users = {one.name: one for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users}
@@ -68,11 +68,16 @@ class IdentityPlanner:
         if outside:
             hint = "create roles for them with `dwctl role create`"
             self._plan.omissions.append(f"the rights of {first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
+        self._plan.notes += [f"under {first_few(names)}, {what}" for what, names in self._narrowed.items()]
+        self._check_others()
+
+    def _check_others(self) -> None:
+        self._plan.conflicts += [f"--keep-user: there is no user {one} here" for one in self._kept - self._users.keys()]
         for name, user in self._users.items():
-            is_moved = any(key.id.lower() == name for key in user.keys) and user.no_new_buckets
+            has_own_key = any(_spelled("user", key.id) == name for key in user.keys) and user.no_new_buckets
+            is_moved = has_own_key or (ROOT_POLICY in user.policies and any(key.enabled for key in user.keys))
             if is_moved and user.enabled and ("user", name) not in self._claimed and name not in self._kept:
                 self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_or_keep(name)}")
-        self._plan.notes += [f"under {first_few(names)}, {what}" for what, names in self._narrowed.items()]
 
     def _policy(self, name: str, policy: object, *, is_used: bool) -> None:
         plan, client, translated = self._plan, self._client, translate(policy)
@@ -217,14 +222,18 @@ class IdentityPlanner:
 
     def _name(self, kind: str, name: str, *, prefix: str = "") -> str:
         """Returns a name that dwd accepts. Key IDs do not change, so applications do not notice."""
-        spelled, others = (name.lower(), r"[^a-z0-9._@-]") if kind == "user" else (name, r"[^A-Za-z0-9._@+=-]")
-        here = re.sub(others, "-", prefix + spelled)
-        here = (here if here[:1].isalnum() else f"minio{here}")[: NAME_CHARACTERS_MAX if kind == "user" else 128]
+        here = _spelled(kind, prefix + name)
         if (first := self._claimed.setdefault((kind, here), name)) != name:
             self._plan.conflicts.append(f"{kind} {first} and {kind} {name} would both be {here}; rename one in MinIO")
         elif here != name:
             self._plan.notes.append(f"{kind} {name} is called {here}")
         return here
+
+
+def _spelled(kind: str, name: str) -> str:
+    spelled, others = (name.lower(), r"[^a-z0-9._@-]") if kind == "user" else (name, r"[^A-Za-z0-9._@+=-]")
+    here = re.sub(others, "-", spelled)
+    return (here if here[:1].isalnum() else f"minio{here}")[: NAME_CHARACTERS_MAX if kind == "user" else 128]
 
 
 def _surplus(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> Iterator[str]:

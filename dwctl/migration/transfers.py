@@ -17,6 +17,10 @@ IMPORT, MIRROR = "bucket.import", "bucket.mirror"
 MIRRORS_MAX = 40
 """A cluster runs at most 64 jobs, and needs some for itself."""
 IMPORTS_AT_ONCE = 4
+_CAUSES = {
+    "transfer.empty_source": "it is empty in MinIO; if that is right, empty it here with `dwctl bucket empty`",
+    "transfer.source_changing": "it is still being written to in MinIO; stop its writers",
+}
 
 
 class Transfers:
@@ -28,21 +32,12 @@ class Transfers:
         self.results: dict[str, str] = {}
         self.failures: dict[str, str] = {}
 
-    def begun(self) -> set[str]:
-        """Returns the buckets that a job has filled from this remote, as far as the cluster remembers."""
-        return {job.arguments["here"] for kind in (IMPORT, MIRROR) for job in self._jobs(kind, over=True)}
-
-    def finished(self) -> set[str]:
-        """Returns the buckets whose latest import was a final one, and has succeeded."""
-        latest = {job.arguments["here"]: job for job in reversed(list(self._jobs(IMPORT, over=True)))}
-        return {name for name, job in latest.items() if job.state == "done" and job.arguments.get("delete") == "yes"}
-
     def at_source(self) -> set[str]:
         request = self._client.remotes_pb.ListRemoteBucketsRequest(name=self._remote)
         return set(self._client.ask(self._client.remotes.ListRemoteBuckets, request).buckets)
 
     def mirrored(self) -> set[str]:
-        return {job.arguments["here"] for job in self._jobs(MIRROR, over=False)}
+        return {job.arguments["here"] for job in self._jobs(MIRROR)}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
         """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room."""
@@ -58,7 +53,7 @@ class Transfers:
     def finish(self, buckets: Sequence[str], gone: Collection[str]) -> Iterator[str]:
         """Ends the mirrors, also of those that are `gone`. Yields each bucket once a whole pass finds no difference."""
         client = self._client
-        jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind, over=False))
+        jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind))
         running = [job.job for job in jobs if job.arguments["here"] in {*buckets, *gone}]
         for job in running:
             _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
@@ -85,21 +80,20 @@ class Transfers:
                     self.results[bucket] = ended.result
                     yield bucket
                 else:
-                    is_empty = ended.error_code == "transfer.empty_source"
-                    self.failures[bucket] = (
-                        "it is empty in MinIO" if is_empty else ended.error or f"{job} is {ended.state}"
-                    )
+                    self.failures[bucket] = _CAUSES.get(ended.error_code) or ended.error or f"{job} is {ended.state}"
 
     def _start(self, kind: str, bucket: str, **more: str) -> str:
         arguments = given(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
         return start_job(self._client, self._sink, kind, arguments)
 
-    def _jobs(self, kind: str, *, over: bool) -> Iterator[jobs_pb2.JobInfo]:
-        client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind, over=over)
+    def _jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
+        client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
         while True:
             page = client.ask(client.jobs.ListJobs, request)
             for job in page.jobs:
-                if job.arguments.get("remote") == self._remote and job.arguments.get("versions") == "yes":
+                said = job.arguments
+                named = said.get("remote"), said.get("there"), said.get("versions"), said.get("prefix", "")
+                if named == (self._remote, said.get("here"), "yes", ""):
                     yield job
             if not (page.more and page.jobs):
                 return

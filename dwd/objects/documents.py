@@ -27,6 +27,8 @@ from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
 from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 
+MIGRATION = "migration"
+"""How far `dwctl migrate` has come with a bucket. Only the admin API offers it."""
 WEBSITE_VERSION = 19
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
 """Kinds that nodes with an earlier control version would ignore."""
@@ -44,6 +46,7 @@ READS = {
     "cors": Action.GET_BUCKET_CORS,
     "lifecycle": Action.GET_LIFECYCLE_CONFIGURATION,
     "logging": Action.GET_BUCKET_LOGGING,
+    MIGRATION: Action.GET_BUCKET_TAGGING,
     "notification": Action.GET_BUCKET_NOTIFICATION,
     "tagging": Action.GET_BUCKET_TAGGING,
     "website": Action.GET_BUCKET_WEBSITE,
@@ -57,6 +60,7 @@ WRITES = {
     "cors": Action.PUT_BUCKET_CORS,
     "lifecycle": Action.PUT_LIFECYCLE_CONFIGURATION,
     "logging": Action.PUT_BUCKET_LOGGING,
+    MIGRATION: Action.PUT_BUCKET_TAGGING,
     "notification": Action.PUT_BUCKET_NOTIFICATION,
     "tagging": Action.PUT_BUCKET_TAGGING,
     "website": Action.PUT_BUCKET_WEBSITE,

@@ -245,15 +245,18 @@ def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
     old.delete_object(Bucket="docs", Key="late", VersionId=late)
     old.put_object_tagging(Bucket="docs", Key="k", Tagging={"TagSet": [{"Key": "later", "Value": "yes"}]})
     old.put_object_legal_hold(Bucket="locked", Key="big", LegalHold={"Status": "ON"})
+    old.put_object(Bucket="paused", Key="a", Body=b"hides what is below a/")
     old.delete_object(Bucket="queue", Key="policy.json")
     new.put_object(Bucket="public", Key="test", Body=b"written too early")
     refused = sides.migrate("--yes", "--accept-omissions", "--finish").json["error"]["message"]
-    assert "2 buckets are incomplete: public: 1 version differs: 'test'" in refused
-    assert "queue: it is empty in MinIO" in refused
+    for cause in ("but still serves it", "public: 1 version differs: 'test'", "queue: it is empty in MinIO"):
+        assert cause in refused
+    assert new.list_objects_v2(Bucket="paused", Prefix="a/")["KeyCount"] == 1
+    old.delete_object(Bucket="paused", Key="a", VersionId="null")
     new.delete_object(Bucket="public", Key="test")
-    finished = sides.migrate("--yes", "--accept-omissions", "--finish", "--force").good().json["buckets"]
+    new.delete_object(Bucket="queue", Key="policy.json")
+    finished = sides.migrate("--yes", "--accept-omissions", "--finish").good().json["buckets"]
     assert ("identical" in finished["public"], "finished earlier" in finished["docs"]) == (True, True)
-    assert new.list_objects_v2(Bucket="queue")["KeyCount"] == 0
     for bucket in BUCKETS:
         assert state(new, bucket) == state(old, bucket), bucket
     for method, bucket, field in (
@@ -268,8 +271,7 @@ def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
     assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     assert int(sides.node.dwctl("bucket", "quota", "docs").good().json["bytes"]) == 1 << 30
     new.delete_object(Bucket="public", Key="k")
-    again = sides.migrate("--yes", "--accept-omissions").good().json
-    assert not [one for one in again["notes"] if "settings differ" in one]
+    sides.migrate("--yes", "--accept-omissions").good()
     assert new.list_objects_v2(Bucket="public", Prefix="k")["KeyCount"] == 0
     assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
 
@@ -280,3 +282,10 @@ def test_every_key_may_do_what_it_may_do_in_minio(sides: Sides, key: str) -> Non
     old, new = (outcomes(s3, root, version) for s3, root in zip(sides.clients(key), sides.clients(), strict=True))
     assert new == old
     assert any(old.values()) == (key != "former")
+
+
+def test_revoked_key_of_the_root_user_stops_the_move(sides: Sides) -> None:
+    sides.minio.mc("admin", "user", "svcacct", "rm", "old", "of-root")
+    sides.minio.export()
+    assert "user yardstick is not in the export" in sides.migrate("--dry-run").good().json["conflicts"][0]
+    assert sides.migrate("--dry-run", "--keep-user=Yardstick").good().json["conflicts"] == []

@@ -18,7 +18,7 @@ from dwctl.migration.plan import Plan
 from dwctl.migration.transfers import MIRRORS_MAX, Transfers
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag
-from dwd.base.errors import Conflict, DwError, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.units import counted, first_few
 
@@ -39,10 +39,10 @@ class MigrationOptions:
     ] = False
     keep_user: Annotated[list[str] | None, typer.Option(help="Leave this user as it is in dwd; repeatable.")] = None
     force: Annotated[
-        bool, typer.Option("--force", help="Continue although versions differ, or a bucket has become empty.")
+        bool, typer.Option("--force", help="Continue although some versions cannot be copied or deleted.")
     ] = False
     again: Annotated[
-        bool, typer.Option("--again", help="Also copy finished buckets. This brings back what was deleted here.")
+        bool, typer.Option("--again", help="Finish buckets again. This brings back what was deleted here.")
     ] = False
     rate: RateOption = ""
     dry_run: DryRunFlag = False
@@ -64,11 +64,21 @@ def minio(
     options: Annotated[MigrationOptions, *OPTIONS],
 ) -> None:
     """Move a MinIO server here, and mirror it until --finish. Run the command again to resume it."""
+    if options.again and not options.finish:
+        raise InvalidArgument("migrate.again", "`--again` requires `--finish`")
     export, chosen = read_iam(iam), _chosen(read_buckets(buckets), options.bucket)
     plan, transfers = Plan(client), Transfers(client, sink, remote, rate=options.rate, force=options.force)
     at_source = transfers.at_source()
     IdentityPlanner(plan, export, options.root, options.keep_user or ()).plan()
-    due = _plan_buckets(plan, transfers, chosen, at_source, again=options.again)
+    planner = BucketPlanner(plan, remote)
+    finished = set(filter(planner.is_finished, at_source | chosen.keys()))
+    earlier = set[str]() if options.again else finished & chosen.keys()
+    for name in (due := sorted((chosen.keys() & at_source) - earlier)):
+        planner.plan(name, chosen[name])
+    transfers.results |= dict.fromkeys(sorted(earlier), "finished earlier, and not compared again")
+    gone = (chosen.keys() | transfers.mirrored()) - at_source - finished
+    plan.notes += [f"bucket {one} is finished, and is left alone unless you pass --again" for one in sorted(earlier)]
+    plan.notes += [f"bucket {one} is no longer in MinIO; any copy of it stays here" for one in sorted(gone)]
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")
     then = "verify them, and end the mirrors" if options.finish else "and mirror them"
@@ -89,7 +99,7 @@ def minio(
     confirm("migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
         step()
-    advice = _finish(plan, transfers, due, at_source) if options.finish else _copy(transfers, due)
+    advice = _finish(plan, transfers, due, at_source, finished) if options.finish else _copy(transfers, due)
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
     sink.value({**told, "buckets": transfers.results}, "\n".join([*results, advice]))
 
@@ -98,24 +108,6 @@ def _chosen(found: Mapping[str, Mapping[str, str]], wanted: list[str] | None) ->
     if missing := sorted(set(wanted or ()) - found.keys()):
         raise NotFound("migrate.bucket", f"the export has no bucket {first_few(missing)}", hint="check --bucket")
     return {name: files for name, files in found.items() if not wanted or name in wanted}
-
-
-def _plan_buckets(
-    plan: Plan, transfers: Transfers, chosen: Mapping[str, Mapping[str, str]], at_source: set[str], *, again: bool
-) -> list[str]:
-    """Returns the buckets that are to be copied."""
-    planner, finished, due = BucketPlanner(plan, transfers.begun()), transfers.finished(), []
-    for name, files in chosen.items():
-        if name in finished and not again:
-            settings = "; its settings differ from the export" if planner.differs(name, files) else ""
-            plan.notes.append(f"bucket {name} is finished, and is left alone unless you pass --again{settings}")
-            transfers.results[name] = "finished earlier, and not compared again"
-        elif name in at_source:
-            planner.plan(name, files)
-            due.append(name)
-    gone = (chosen.keys() | transfers.mirrored()) - at_source - finished
-    plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
-    return due
 
 
 def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
@@ -133,12 +125,12 @@ def _copy(transfers: Transfers, buckets: list[str]) -> str:
     return f"{room if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
 
-def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str]) -> str:
+def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]) -> str:
     for bucket in transfers.finish(buckets, transfers.mirrored() - at_source):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()
     _require_whole(transfers)
-    left = sorted(at_source - transfers.finished() - transfers.results.keys())
+    left = sorted(at_source - finished - transfers.results.keys())
     done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
     rest = f"; not yet: {first_few(left)}" if left else ""
     return f"{done}{rest}\nnext: give their applications the address of this cluster"
@@ -147,4 +139,6 @@ def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set
 def _require_whole(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
         message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {first_few(failures)}"
-        raise DwError("migrate.incomplete", message, hint="fix the cause and run it again, or pass --force")
+        raise DwError(
+            "migrate.incomplete", message, hint="fix the cause and run it again; --force accepts versions that differ"
+        )

@@ -112,7 +112,6 @@ class ImportKind:
                 replaces_newer=replaces_newer,
                 deletes=deletes,
                 verifies=verifies,
-                may_empty=read_flag(job.arguments, BEST_EFFORT),
             )
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
         return Sweep(
@@ -128,12 +127,13 @@ class ImportKind:
 
 async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
     """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
-    tally = await sweep.run()
+    before, tally = sweep.tally, await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
-        sweep.tally = tally.next_sweep()
+        sweep.tally = before = tally.next_sweep()
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
-    if must_settle and tally.changed and tally.trouble_count == tally.kept:
+    has_moved = (tally.copied, tally.deleted) != (before.copied, before.deleted)
+    if must_settle and (has_moved or tally.changed > tally.trouble_count):
         message = f"the source is still being written to: {counted(tally.changed, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
     _conclude(job, target, tally, sweep.noun)

@@ -50,8 +50,6 @@ class VersionOptions:
     deletes: bool
     verifies: bool = False
     """Compares tags and locks, with a request for each version. With `deletes`, a client's own version is a failure."""
-    may_empty: bool = False
-    """Whether an empty source may empty the target."""
 
 
 class VersionSweep(Sweep):
@@ -100,6 +98,9 @@ class VersionSweep(Sweep):
         copied = await self._each([one for one in due if id(one) in latest], self._copy_version)
         blocked = {one.source.key for one in due if id(one) in latest} - {one.source.key for one in copied}
         older = [one for one in due if id(one) not in latest and one.source.key not in blocked]
+        failed = blocked & {one.key for one in self._troubles}
+        skipped_too = (one.source for one in due if id(one) not in latest and one.source.key in failed)
+        self._troubles += [FailedObject(key=v.key, why=f"version {v.version}: the latest failed") for v in skipped_too]
         copied += await self._each(older, self._copy_version)
         compared = [one for one in planned if self._options.verifies and one.is_copied]
         edited = await self._each([one for one in compared if not one.source.marker], self._update_metadata)
@@ -183,7 +184,7 @@ class VersionSweep(Sweep):
             source = await histories(self._remote, page, prefix=prefix, after=after)
             whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
             gone = [rows for key in whole if (rows := deleted_at_source(source[key], page[key]))]
-            if gone and not self._options.may_empty and not await next_keys(self._remote, prefix=prefix, after=""):
+            if gone and not await next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source()
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if not origin_of(row.headers, row.modified))
@@ -196,12 +197,15 @@ class VersionSweep(Sweep):
         """Stops at the first that stays, so that an older version does not become current."""
 
         async def delete(row: ObjectRow) -> bool:
+            origin = None if row.marker else origin_of(row.headers, row.modified)
+            if origin and await self._remote.bucket.of_version(origin.version).find(row.key):
+                raise Conflict("transfer.unlisted", "still serves it")  # as MinIO does with a/b once there is an a
             await self._own.delete(row)
             return True
 
         for row in rows:
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row)), FailedObject):
-                self._troubles.append(_failed(row, f"the source has deleted it, but {outcome.why}"))
+                self._troubles.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 

@@ -20,6 +20,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.public import is_public_policy
 from dwd.objects.core import lifecycle_rules, object_lock
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
+from dwd.objects.documents import MIGRATION
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import bucket_configuration_pb2 as pb
@@ -33,6 +34,7 @@ BYTES_MAX = {
     LIFECYCLE: LIFECYCLE_BYTES_MAX,
     CORS: CORS_BYTES_MAX,
     TAGGING: TAGGING_BYTES_MAX,
+    MIGRATION: DOCUMENT_BYTES_MAX,
 }
 _OF_THE_RULE = {"field", "rule", "allowed"}
 
@@ -104,6 +106,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
             info.retention_mode, info.retention_days = rule.mode.name.lower(), rule.days
         if kept := await stored(LIFECYCLE):
             info.lifecycle = (await in_turns(lifecycle_document(lifecycle_rules.decode_rules(kept)))).decode()
+        info.migration = (await stored(MIGRATION)).decode()
         if kept := await stored(CORS):
             info.cors = cors.rules_document(cors.decode_rules(kept)).decode()
         if kept := await stored(TAGGING):
@@ -134,8 +137,8 @@ async def _encoded(kind: str, document: bytes) -> bytes:
         return ENABLED if await in_turns(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
     if kind == OBJECT_LOCK:
         return object_lock.encode_rule(await in_turns(read_rule(document)))
-    if not document:
-        return b""
+    if not document or kind == MIGRATION:
+        return document
     if kind == LIFECYCLE:
         return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=await in_turns(read_lifecycle(document))))
     if kind == CORS:

@@ -44,9 +44,9 @@ class BucketDocumentRequest(_message.Message):
     DOCUMENT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     kind: _builtins.str
-    """One of "versioning", "object-lock", "lifecycle", "cors" or "tagging"."""
+    """One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration"."""
     document: _builtins.str
-    """In XML. An empty document removes lifecycle rules, CORS rules or tags."""
+    """In XML, except for a migration. If empty, removes rules or tags."""
     def __init__(
         self,
         *,
@@ -101,6 +101,7 @@ class BucketConfigurationInfo(_message.Message):
     LIFECYCLE_FIELD_NUMBER: _builtins.int
     CORS_FIELD_NUMBER: _builtins.int
     TAGGING_FIELD_NUMBER: _builtins.int
+    MIGRATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     versioning: _builtins.str
     """One of "off", "enabled" or "suspended"."""
@@ -113,6 +114,8 @@ class BucketConfigurationInfo(_message.Message):
     lifecycle: _builtins.str
     cors: _builtins.str
     tagging: _builtins.str
+    migration: _builtins.str
+    """The progress of `dwctl migrate`: "copying from REMOTE" or "finished from REMOTE"."""
     def __init__(
         self,
         *,
@@ -125,10 +128,11 @@ class BucketConfigurationInfo(_message.Message):
         lifecycle: _builtins.str = ...,
         cors: _builtins.str = ...,
         tagging: _builtins.str = ...,
+        migration: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "cors", b"cors", "lifecycle", b"lifecycle", "object_lock", b"object_lock", "policy", b"policy", "retention_days", b"retention_days", "retention_mode", b"retention_mode", "tagging", b"tagging", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "cors", b"cors", "lifecycle", b"lifecycle", "migration", b"migration", "object_lock", b"object_lock", "policy", b"policy", "retention_days", b"retention_days", "retention_mode", b"retention_mode", "tagging", b"tagging", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -127,7 +127,9 @@ async def test_later_changes_follow_but_no_lock_is_weakened_and_no_own_write_del
     await site.s3.call("delete_object", **b, BypassGovernanceRetention=True)
     with pytest.raises(Conflict, match="2 versions differ") as raised:
         await site.run(delete="yes")
-    assert f"'b': version {versions[1]}: the source has deleted it, but the version is locked" in raised.value.message
+    assert (
+        f"'b': version {versions[1]}: the source no longer lists it, but the version is locked" in raised.value.message
+    )
     assert f"'a': version {own['VersionId']}: it was written here" in raised.value.message
     await site.run(delete="yes", best_effort="yes")
     assert (await site.s3.call("head_object", Bucket="new", Key="a"))["VersionId"] == own["VersionId"]
