@@ -57,7 +57,7 @@ class Translation:
 
 def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
     """Leaves what it does not understand as it is, for the cluster to refuse."""
-    statements = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
+    statements: list[Any] = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
     if not all(isinstance(one, dict) and all(map(_is_text, _texts(one))) for one in statements):
         return Translation(document=json.dumps(policy), dropped=(), denies=True)
     kept, dropped = [], list[str]()

@@ -9,7 +9,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -85,7 +85,7 @@ class VersionSweep(Sweep):
             await self._prune()
         return self.tally
 
-    async def _copy_page(self, page: Mapping[str, Sequence[ListedVersion]]) -> None:
+    async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         there = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
         plans = [plan_key(each, there[key]) for key, each in page.items() if self._fits(key, each, there[key])]
         planned, is_versioned = [one for plan in plans for one in plan], await self._own.keeps_versions()

@@ -74,8 +74,8 @@ class Settings:
 
     def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, status in control.named_keys:
-            row = self._view.named_key(name)
-            is_unprotected = self.is_new(row) and not (row and is_in_vault(row.sealed_key)) and not self._spec.drill
+            key = self._view.named_key(name)
+            is_unprotected = self.is_new(key) and not (key and is_in_vault(key.sealed_key)) and not self._spec.drill
             if was_in_vault := name in control.vault_keys and is_unprotected:
                 self.notes.append(
                     f"named key {name} was in Vault and is disabled: see `dwctl keyring vault` and `enable`"
