@@ -15,6 +15,7 @@ from dwctl.files import blaming
 from dwd.base.errors import DwError, Unauthenticated, Unavailable
 from dwd.base.units import KIB
 from dwd.base.user_files import read_keys
+from dwd.net.http.tls import client_context
 
 CALL_SECONDS = 30.0
 ANSWER_BYTES_MAX = 256 * KIB
@@ -22,9 +23,9 @@ ANSWER_BYTES_MAX = 256 * KIB
 
 def client_tls(ca_file: str | None) -> ssl.SSLContext:
     if ca_file is None:
-        return ssl.create_default_context()
+        return client_context()
     with blaming(ca_file):
-        return ssl.create_default_context(cadata=read_keys(ca_file, required=True).decode())
+        return client_context(read_keys(ca_file, required=True))
 
 
 def post(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[str, Any]:
