@@ -28,7 +28,7 @@ _WORD = re.compile(r"[!-~]{1,4096}")
 
 
 async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit, cache_seconds: int) -> None:
-    """Creates the key, or wraps the existing one anew. Raises InvalidArgument, Conflict."""
+    """Creates the key, or wraps the existing one again. Raises InvalidArgument, Conflict."""
     if context.meta.version(CONTROL_GROUP) < vault.VERSION:
         raise too_early("keeping keys in Vault", vault.VERSION)
     _check(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)

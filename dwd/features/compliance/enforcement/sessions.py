@@ -62,7 +62,7 @@ class Sessions:
         return self._ask(subject, framework)
 
     async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
-        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can mend that.
+        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can fix that.
 
         Under a `framework`, the session of a single sign-on cannot begin again. Raises PermissionDenied for that.
         """
