@@ -84,12 +84,12 @@ def read_iam(path: Path) -> IamExport:
 
         return IamExport(
             users=tuple(
-                Key(id=name, secret=_text(one["secretKey"]), parent=name, enabled=one["status"] == "enabled")
+                Key(id=name, secret=_text(one["secretKey"]), parent=name, enabled=_is_enabled(one))
                 for name, one in entries("users").items()
             ),
             service_accounts=tuple(_service_account(name, one) for name, one in entries("svcaccts").items()),
             groups={
-                name: Group(members=tuple(map(_text, one.get("members") or ())), enabled=one["status"] != "disabled")
+                name: Group(members=tuple(map(_text, one.get("members") or ())), enabled=_is_enabled(one))
                 for name, one in entries("groups").items()
             },
             policies=entries("policies"),
@@ -119,10 +119,16 @@ def _service_account(name: str, found: Mapping[str, Any]) -> Key:
         id=name,
         secret=_text(found["secretKey"]),
         parent=_text(found["parent"]),
-        enabled=found["status"] in {"on", "enabled", ""},
+        enabled=_is_enabled({"status": found["status"] or "on"}),
         expires_unix_ms=int(ends.timestamp() * 1_000) if ends and ends.year > 1970 else 0,
         policy=(policy or {}) if is_limited else None,
     )
+
+
+def _is_enabled(entry: Mapping[str, Any]) -> bool:
+    if entry["status"] not in {"enabled", "on", "disabled", "off"}:
+        raise KeyError('a status of "enabled" or "disabled" in one entry')
+    return entry["status"] in {"enabled", "on"}
 
 
 def _text(value: object) -> str:

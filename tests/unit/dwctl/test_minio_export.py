@@ -32,6 +32,7 @@ def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
         (read_iam, tmp_path / "absent.zip", "No such file"),
         (read_iam, archive(tmp_path / "a.zip", {"users": IAM["users"]}), "lacks svcaccts.json"),
         (read_iam, archive(tmp_path / "b.zip", IAM | {"users": {"ann": "s3cr3t"}}), "unknown form"),
+        (read_iam, archive(tmp_path / "c.zip", IAM | {"groups": {"g": {"status": "Disabled"}}}), "lacks a status"),
         (read_buckets, whole, "lacks a bucket"),
     ):
         with pytest.raises(InvalidArgument, match=why) as raised:
