@@ -1,7 +1,7 @@
 """Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts a working day.
 
 Providers replicate between regions, but who may operate a region does not. So the settings are records of this region,
-and they hold only for the issuer that the provider had when they were made.
+and they end, with their tokens, when any region deletes the provider or changes its issuer.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
+from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
@@ -24,7 +24,6 @@ from dwd.net.keys.api_tokens import new_api_token
 from dwd.objects.iam.issuer import meets
 from dwd.objects.iam.oidc import Claims, Provider
 
-KIND = "operator.sign_on"
 SIGNED_IN_SECONDS = 8 * 3_600
 TOKENS_PER_PERSON_MAX = 16
 RULES_MAX, RULE_CHARACTERS_MAX, SUBJECT_CHARACTERS_MAX = 50, 512, 255
@@ -52,7 +51,7 @@ class SignOnProvider:
 class SingleSignOn:
     def __init__(self, context: AdminContext) -> None:
         self._context = context
-        self._records = Records(KIND, SignOn, meta=context.meta, clock=context.clock)
+        self._records = Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock)
 
     def providers(self) -> dict[str, SignOnProvider]:
         """Returns those that operators can use now, by this node's copy of the control group."""
@@ -85,9 +84,6 @@ class SingleSignOn:
             await self.disable(name, by=by)
             _ = await self._records.put(name, settings)
         await self._context.meta.refresh_view(deadline=self._context.deadline())
-
-    async def is_configured(self, name: str) -> bool:
-        return await self._records.find(name) is not None
 
     async def disable(self, name: str, *, by: str) -> None:
         """Also revokes the provider's tokens."""

@@ -24,6 +24,8 @@ VERSION = 6
 TOKENS_MAX = 10_000
 SINGLE_SIGN_ON = "oidc/"
 """Begins `created_by` of a token that a sign-in yielded. The provider and the subject follow."""
+SIGN_ON_RECORDS = "operator.sign_on"
+"""The kind of record that says who may sign in through a provider."""
 SCOPES_MAX = 32
 DIGEST_BYTES = 32
 PAGE_MAX = 1_000
@@ -116,6 +118,14 @@ def delete_tokens_of(control: Control, user: str) -> None:
     if are_known(control.tx):
         control.tx.run("DELETE FROM api_tokens WHERE user = ?", (user,))
         control.touched.add(Part.API_TOKENS)
+
+
+def end_sign_on(control: Control, provider: str) -> None:
+    """Revokes the tokens of everybody who signed in through a provider, and lets nobody else sign in."""
+    prefix = f"{SINGLE_SIGN_ON}{provider}/"
+    control.tx.run("UPDATE api_tokens SET standing = ? WHERE instr(created_by, ?) = 1", (Standing.DISABLED, prefix))
+    control.tx.run("DELETE FROM records WHERE path = ?", (f"{SIGN_ON_RECORDS}/{provider}",))
+    control.touched |= {Part.API_TOKENS, Part.RECORDS}
 
 
 def api_token(reader: Reader, token: str) -> ApiTokenAnswer:

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import AlreadyExists
+from dwd.api.admin.single_sign_on import SingleSignOn
+from dwd.api.rest.authentication import Authenticator, ControlTokens
+from dwd.base.errors import AlreadyExists, Unauthenticated
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
+from dwd.objects.access.facts import RequestFacts
 from dwd.regions.accounts import sender
-from tests.fakes.iam import DENIED, OK, Client, policy, serving
+from tests.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.fakes.meta_nodes import soon
 from tests.fakes.object_node import object_node
 from tests.fakes.regions import BUCKET, federation, later
@@ -104,3 +108,40 @@ async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tm
         await meta.control(MergeAccount(account=user), deadline=soon())
         await meta.refresh_view(deadline=soon())
         assert [await key.put(f"{BUCKET}/{one}") for one in ("in/k", "out/k")] == [OK, DENIED]
+
+
+@pytest.mark.parametrize("change", ["audience", "issuer", "keys", "deletion"])
+async def test_operators_are_signed_out_for_good_when_another_region_replaces_the_provider(regions, change) -> None:
+    both, eu, us = regions
+    sign_on, words = SingleSignOn(us.context), {}
+    authenticator = Authenticator(ControlTokens(us.node.meta.view, us.node.meta.freshness), us.clock)
+
+    async def is_signed_in(name: str) -> bool:
+        try:
+            return bool(await authenticator.identify(*words[name], RequestFacts()))
+        except Unauthenticated:
+            return False
+
+    async with oidc_provider() as provider, oidc_provider() as other:
+        settings = {"issuer": provider.issuer, "audiences": ["dwd"]}
+        for name in ("corp", "corp2"):
+            await eu.admin("PutOidcProvider", name=name, **settings)
+            await both.converge()
+            await us.admin("SetSignOn", name=name, client_id="dwd", rules=["admin:sub=*"])
+            row, word = await sign_on.sign_in(sign_on.provider(name), provider.claims())
+            words[name] = row.token, word
+        changed = {
+            "audience": {"audiences": ["other"]},
+            "issuer": {"issuer": other.issuer},
+            "keys": {"key_set": json.dumps({"keys": [other.public]})},
+        }
+        if change in changed:
+            await eu.admin("PutOidcProvider", name="corp", **settings | changed[change])
+        else:
+            await eu.admin("DeleteOidcProvider", name="corp")
+        await both.converge()
+        await eu.admin("PutOidcProvider", name="corp", **settings)
+        await both.converge()
+    await us.node.meta.refresh_view(deadline=soon())
+    left = ["corp", "corp2"] if change == "audience" else ["corp2"]
+    assert ([name for name in words if await is_signed_in(name)], list(sign_on.providers())) == (left, left)

@@ -10,7 +10,18 @@ from __future__ import annotations
 from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
 from dwd.base.migrations import Scope
 from dwd.base.units import first_few
-from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, CREATED, VERSION, Attributes, Entity, IamEdit, Verb
+from dwd.meta.core.control.api_tokens import end_sign_on
+from dwd.meta.core.control.iam.entities import (
+    BUILT_IN_POLICIES,
+    CREATED,
+    ISSUER,
+    KEYS,
+    VERSION,
+    Attributes,
+    Entity,
+    IamEdit,
+    Verb,
+)
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.tx import Reader, has_version
@@ -68,8 +79,11 @@ def described(reader: Reader) -> list[str]:
 
 
 def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
-    """Replaces all attributes of an entity."""
+    """Replaces all attributes of an entity. A provider that is gone or is another signs its operators out."""
     if is_kept(control.tx):
+        old = attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
+        if old and (wanted.get(ISSUER) != old.get(ISSUER) or wanted.get(KEYS)):
+            end_sign_on(control, name)
         control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
         control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *one) for one in wanted.items()])
         control.touched.add(Part.USERS)
