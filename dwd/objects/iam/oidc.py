@@ -13,6 +13,7 @@ import math
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Any
 
@@ -78,7 +79,7 @@ class TokenVerifier:
     async def verify(self, provider: Provider, token: str) -> Claims:
         """Raises Unauthenticated, PermissionDenied for a token that has only expired, and Unavailable sts.provider."""
         try:
-            header = jwt.get_unverified_header(token)
+            header = jwt.get_unverified_header(token.partition(".")[0] + "..")  # the rest is decoded once, below
         except (jwt.PyJWTError, ValueError, RecursionError):
             raise _invalid("it is not a JSON Web Token") from None
         if (algorithm := header.get("alg")) not in ALGORITHMS:
@@ -181,9 +182,7 @@ def _signing_keys(key_set: object) -> tuple[PublicKey, ...]:
 
 def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> Claims | None:
     """Returns None unless this key has signed the token. Times are left to the caller, which has the clock."""
-    try:
-        usable = jwt.PyJWK(dict(key), algorithm)
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+    if (usable := _loaded(json.dumps(key), algorithm)) is None:
         return None
     try:
         claims: Claims = jwt.decode(
@@ -199,6 +198,14 @@ def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> C
     except (jwt.PyJWTError, RecursionError) as error:
         raise _invalid(str(error)[:200]) from None
     return claims
+
+
+@lru_cache(maxsize=PROVIDERS_MAX)
+def _loaded(key: str, algorithm: str) -> jwt.PyJWK | None:
+    try:
+        return jwt.PyJWK.from_json(key, algorithm)
+    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+        return None
 
 
 def _invalid(why: str) -> Unauthenticated:
