@@ -76,7 +76,10 @@ def read_iam(path: Path) -> IamExport:
         files = {name.name: text for name, text in _files(path).items()}
 
         def entries(name: str) -> dict[str, Any]:
-            return dict(json.loads(files[f"{name}.json"]) or {})
+            try:
+                return dict(json.loads(files[f"{name}.json"]) or {})
+            except json.JSONDecodeError as error:
+                raise KeyError(f"valid JSON in {name}.json, line {error.lineno}, column {error.colno}") from None
 
         def mappings(name: str) -> dict[str, tuple[str, ...]]:
             listed = {who: one["policy"].split(",") for who, one in entries(name).items()}

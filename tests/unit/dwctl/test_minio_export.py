@@ -27,7 +27,10 @@ def test_export_is_read_however_it_was_packed(tmp_path: Path) -> None:
 def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
     whole = archive(tmp_path / "whole.zip", IAM)
     (cut := tmp_path / "cut.zip").write_bytes(whole.read_bytes()[:200])
+    with zipfile.ZipFile(tmp_path / "edited.zip", "w") as edited:
+        edited.writestr("users.json", '{\n"ann": s3cr3t}')
     for read, path, why in (
+        (read_iam, tmp_path / "edited.zip", "valid JSON in users.json, line 2, column 8"),
         (read_iam, cut, "not a ZIP archive"),
         (read_iam, tmp_path / "absent.zip", "No such file"),
         (read_iam, archive(tmp_path / "a.zip", {"users": IAM["users"]}), "lacks svcaccts.json"),
