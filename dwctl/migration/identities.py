@@ -198,9 +198,15 @@ class IdentityPlanner:
             plan.notes += [] if is_off else [f"key {key.id} is disabled here, and stays so"]
         elif is_off:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
-        elif found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):
+        elif differing := self._difference(key, found):
             then = f"delete it with `dwctl key delete {key.id}`, and it is created again"
-            plan.conflicts.append(f"key {key.id} has another policy or expiry than in the export; {then}")
+            plan.conflicts.append(f"key {key.id} has another {differing} than in the export; {then}")
+
+    def _difference(self, key: Key, found: admin_pb2.AccessKey) -> str:
+        if found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):
+            return "policy or expiry"
+        request = self._client.iam_pb.VerifyAccessKeyRequest(id=key.id, secret=key.secret)
+        return "" if self._client.ask(self._client.iam.VerifyAccessKey, request).matches else "secret"
 
     def _has_limit(self, found: admin_pb2.AccessKey, policy: object) -> bool:
         if policy is None or not found.has_policy:

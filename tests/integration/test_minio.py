@@ -75,8 +75,17 @@ TIGHTENED = """
 admin user svcacct edit old inherits --policy policy.json
 admin user svcacct rm old lost
 admin user rm old gone
+admin user add old lister s3cr3t-changed
 retention set --default compliance 2d old/locked
 tag set old/public team=shop&site=eu
+"""
+DYING = """
+import itertools, os, sys
+from dwctl import main
+from dwctl.client import AdminClient
+change, left = AdminClient.change, itertools.count(int(sys.argv.pop(1)) - 1, -1)
+AdminClient.change = lambda *given, **named: (change(*given, **named), next(left) or os._exit(99))[0]
+main.main()
 """
 KEYS = ("Writer", "reader", "lister", "tidier", "blind", "former", "inherits", "narrow", "of-root")
 BUCKETS = ("docs", "locked", "paused", "public")
@@ -91,9 +100,16 @@ class Sides:
     def migrate(self, *more: str) -> Ran:
         return self.node.dwctl(*self.arguments, *more)
 
+    def is_killed_after(self, changes: int, *more: str) -> bool:
+        """Runs dwctl, which dies right after so many changes, unless it succeeds with fewer."""
+        command = [sys.executable, "-c", DYING, str(changes), *self.arguments, "--yes", "--accept-omissions", *more]
+        done = subprocess.run(command, env=os.environ | self.node.env, capture_output=True, timeout=120, check=False)
+        assert done.returncode in {0, 99}, done.stderr
+        return done.returncode == 99
+
     def clients(self, key: str = "") -> tuple[Any, Any]:
         """Returns clients of MinIO and of dwd: their administrators', or those of one key."""
-        own = {"access_key": key, "secret_key": f"s3cr3t-{key}"} if key else {}
+        own = {"access_key": key, "secret_key": f"s3cr3t-{key.replace('lister', 'changed')}"} if key else {}
         old, new = self.minio.s3 | own, self.node.s3_settings() | own
         return client_at(old, old["endpoint"]), client_at(new, f"http://{self.node.s3}")
 
@@ -190,22 +206,15 @@ def test_policy_that_cannot_be_honored_is_named_and_nothing_changes(sides: Sides
     refused = sides.migrate("--yes")
     assert (refused.code, refused.json["error"]["code"]) == (4, "migrate.omissions")
     assert "pass --yes" in sides.migrate("--accept-omissions").err
+    assert "does not list a/b" in planned["notes"][-1]
     assert "s3cr3t" not in json.dumps(planned) + refused.err
     assert sides.node.dwctl("bucket", "list").good().json["buckets"] == []
 
 
 def test_move_that_is_killed_at_each_step_goes_on_and_never_widens(sides: Sides) -> None:
-    """Each run of dwctl dies right after its first change."""
-    script = (
-        "import os; from dwctl import main; from dwctl.client import AdminClient as Client; change = Client.change\n"
-        "Client.change = lambda *given, **named: (change(*given, **named), os._exit(99))\n"
-        "main.main()"
-    )
     steps = sum(sides.migrate("--dry-run").good().json["additions"].values())
     for _ in range(steps + 1):
-        command = [sys.executable, "-c", script, *sides.arguments, "--yes", "--accept-omissions"]
-        done = subprocess.run(command, env=os.environ | sides.node.env, capture_output=True, timeout=120, check=False)
-        assert done.returncode == 99, done.stderr
+        assert sides.is_killed_after(1)
         with pytest.raises(ClientError, match=r"InvalidAccessKeyId|AccessDenied"):
             sides.clients("unsafe")[1].list_buckets()
     assert sides.migrate("--yes", "--accept-omissions").good().json["additions"] == {}
@@ -225,12 +234,13 @@ def test_what_was_tightened_in_minio_since_is_carried_or_stops_the_move(sides: S
     planned = sides.migrate("--dry-run").good().json
     assert [one.split(";")[0] for one in planned["conflicts"]] == [
         "key inherits has another policy or expiry than in the export",
+        "key lister has another secret than in the export",
         "user reader has key lost, unlike the export",
         "user gone is not in the export",
     ]
     assert "the buckets later, which are not in the export" in planned["omissions"][-1]
     assert sides.migrate("--yes", "--accept-omissions").json["error"]["code"] == "migrate.conflict"
-    for command in ("key delete inherits", "key delete lost", "user disable gone"):
+    for command in ("key delete inherits", "key delete lost", "key delete lister", "user disable gone"):
         dwctl(*command.split(), "--yes").good()
     sides.migrate("--yes", "--accept-omissions").good()
     with pytest.raises(ClientError, match=r"InvalidAccessKeyId|AccessDenied"):
@@ -282,6 +292,33 @@ def test_every_key_may_do_what_it_may_do_in_minio(sides: Sides, key: str) -> Non
     old, new = (outcomes(s3, root, version) for s3, root in zip(sides.clients(key), sides.clients(), strict=True))
     assert new == old
     assert any(old.values()) == (key != "former")
+
+
+def test_finish_that_is_killed_at_each_step_goes_on(sides: Sides) -> None:
+    old, new = sides.clients()
+    for command in ("mb --with-versioning", "quota set --size 1GiB", "ilm rule add --expire-days 9", "version suspend"):
+        sides.minio.mc(*command.split(), "old/last")
+    sides.minio.export()
+    sides.migrate("--yes", "--accept-omissions", "--bucket=last").good()
+    old.put_object(Bucket="last", Key="late", Body=b"x")
+    assert sides.is_killed_after(1, "--finish", "--bucket=last")  # has ended the mirror
+    kills = next(n for n in range(1, 20) if not sides.is_killed_after(min(n, 2), "--finish", "--bucket=last"))
+    assert kills >= 5
+    assert state(new, "last") == state(old, "last") != []
+    assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
+    assert new.get_bucket_lifecycle_configuration(Bucket="last")["Rules"][0]["Expiration"] == {"Days": 9}
+    assert int(sides.node.dwctl("bucket", "quota", "last").good().json["bytes"]) == 1 << 30
+
+
+def test_again_copies_late_writes_and_force_names_what_differs(sides: Sides) -> None:
+    old, new = sides.clients()
+    old.put_object(Bucket="last", Key="later", Body=b"y")
+    new.put_object(Bucket="last", Key="own", Body=b"z")
+    again = ("--yes", "--accept-omissions", "--bucket=last", "--finish", "--again")
+    assert sides.migrate(*again).json["error"]["code"] == "migrate.incomplete"
+    assert sides.migrate(*again, "--force").good().json["buckets"]["last"].startswith("1 version differs: 'own'")
+    assert [new.get_object(Bucket="last", Key=key)["Body"].read() for key in ("later", "own")] == [b"y", b"z"]
+    assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
 
 
 def test_revoked_key_of_the_root_user_stops_the_move(sides: Sides) -> None:

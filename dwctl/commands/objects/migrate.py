@@ -24,6 +24,10 @@ from dwd.base.units import counted, first_few
 
 app = typer.Typer(no_args_is_help=True)
 MIRROR_SECONDS = 10
+UNLISTED = (
+    "MinIO does not list a/b while a is an object or a delete marker, so such objects are not copied; "
+    "docs/how-to/migrate-minio.md shows how to find them"
+)
 OPTIONS = ("finish", "bucket", "root", "accept_omissions", "keep_user", "force", "again", "rate", "dry_run", "yes")
 
 
@@ -79,6 +83,7 @@ def minio(
     gone = (chosen.keys() | transfers.mirrored()) - at_source - finished
     plan.notes += [f"bucket {one} is finished, and is left alone unless you pass --again" for one in sorted(earlier)]
     plan.notes += [f"bucket {one} is no longer in MinIO; any copy of it stays here" for one in sorted(gone)]
+    plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")
     then = "verify them, and end the mirrors" if options.finish else "and mirror them"
@@ -133,7 +138,7 @@ def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set
     left = sorted(at_source - finished - transfers.results.keys())
     done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
     rest = f"; not yet: {first_few(left)}" if left else ""
-    return f"{done}{rest}\nnext: give their applications the address of this cluster"
+    return f"{done}{rest}\nwarning: {UNLISTED}\nnext: give their applications the address of this cluster"
 
 
 def _require_whole(transfers: Transfers) -> None:

@@ -230,6 +230,7 @@ BUILT_IN_SERVICES = (
             "DeleteOidcProvider": ADMIN,
             "SetSignOn": ADMIN,
             "GetAccessKey": READ,
+            "VerifyAccessKey": Access(roles=ADMINS, effect=Effect.INSPECT),
         },
     ),
     Service(

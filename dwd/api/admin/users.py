@@ -33,7 +33,7 @@ from dwd.meta.core.control.iam.entities import (
 )
 from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
-from dwd.net.keys.access_keys import AccessKey, encrypt_secret, new_access_key
+from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.objects.iam.sessions import SESSION_PREFIX
 
@@ -178,6 +178,13 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
     if answer.key is None:
         raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")
     return answer.key
+
+
+async def has_secret(context: AdminContext, access_key: str, secret: str) -> bool:
+    """Raises NotFound."""
+    row = await set_access_key(context, access_key, enabled=None)
+    stored = decrypt_secret(context.keyring().for_purpose(PURPOSE), access_key, row.sealed_secret)
+    return secrets.compare_digest(stored.encode(), secret.encode())
 
 
 async def delete_access_key(context: AdminContext, access_key: str) -> None:

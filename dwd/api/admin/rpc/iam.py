@@ -128,28 +128,21 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.KEYS: request.key_set,
         }
         await _require_usable(oidc.Provider.of(attributes))
-        await self._refresh()
-        old = self._context.meta.view.iam(Entity.PROVIDER, request.name).get(entities.ISSUER)
         await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
-        if old != request.issuer or request.key_set:
-            await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
         return self._provider(request.name)
 
     async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
         return pb.ListOidcProvidersReply(providers=await self._all(Entity.PROVIDER, self._provider))
 
     async def DeleteOidcProvider(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        reply = await self._delete(Entity.PROVIDER, request.name)
-        await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
-        return reply
+        return await self._delete(Entity.PROVIDER, request.name)
 
     async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
         sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))
         if request.client_id or request.rules:
             await sign_on.enable(name, request.client_id, list(request.rules), list(request.scopes), by=by)
         else:
-            if not await sign_on.is_configured(name):  # another region may have deleted its provider
-                _ = await iam.current(self._context, Entity.PROVIDER, name)
+            _ = await iam.current(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
             await self._refresh()
         return self._provider(name)
@@ -160,6 +153,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         key = key_message(meta.view, row, await last_uses(meta, self._context.clock))
         key.policy = meta.view.iam(Entity.KEY, row.access_key).get(DOCUMENT, "")
         return key
+
+    async def VerifyAccessKey(self, request: pb.VerifyAccessKeyRequest, context: Context) -> pb.VerifyAccessKeyReply:
+        return pb.VerifyAccessKeyReply(matches=await users.has_secret(self._context, request.id, request.secret))
 
     async def _attach(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
         named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}

@@ -60,4 +60,5 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "StartJob": {"kind": "node.drain", "arguments": {"node": "n2"}},
     "TestField": {"value": "cGhvdG9z"},
     "TransferLeadership": {"node": "n2"},
+    "VerifyAccessKey": {"secret": "its secret"},
 }

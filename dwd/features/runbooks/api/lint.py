@@ -30,6 +30,7 @@ READING = frozenset(
         "Browsing/ListObjectVersions",
         "BucketAccess/ExplainAccess",
         "Consensus/PlanRecovery",
+        "Iam/VerifyAccessKey",
         "Jobs/PlanJob",
         "Validation/TestBucketRules",
         "Validation/TestField",

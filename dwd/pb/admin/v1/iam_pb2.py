@@ -26,13 +26,15 @@ from dwd.pb.admin.v1 import admin_pb2 as dwd_dot_admin_dot_v1_dot_admin__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x64wd/admin/v1/iam.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1cgoogle/api/annotations.proto\"\x17\n\x07IamName\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x10\n\x0eListIamRequest\"\x10\n\x0e\x44\x65leteIamReply\"!\n\x13GetAccessKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\"k\n\tIamPolicy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\x12\x10\n\x08\x62uilt_in\x18\x03 \x01(\x08\x12\r\n\x05users\x18\x04 \x03(\t\x12\x0e\n\x06groups\x18\x05 \x03(\t\x12\r\n\x05roles\x18\x06 \x03(\t\"5\n\x13PutIamPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\"A\n\x14ListIamPoliciesReply\x12)\n\x08policies\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.IamPolicy\"K\n\rIamAttachment\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05users\x18\x02 \x03(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12\r\n\x05roles\x18\x04 \x03(\t\"9\n\x08IamGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05users\x18\x02 \x03(\t\x12\x10\n\x08policies\x18\x03 \x03(\t\"K\n\x12SetIamGroupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tadd_users\x18\x02 \x03(\t\x12\x14\n\x0cremove_users\x18\x03 \x03(\t\"<\n\x12ListIamGroupsReply\x12&\n\x06groups\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.IamGroup\"\x8d\x01\n\x07IamRole\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x61rn\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\x12\x10\n\x08policies\x18\x04 \x03(\t\x12\r\n\x05users\x18\x05 \x03(\t\x12\x10\n\x08provider\x18\x06 \x01(\t\x12\x0e\n\x06\x63laims\x18\x07 \x03(\t\x12\x13\n\x0bseconds_max\x18\x08 \x01(\r\"|\n\x14\x43reateIamRoleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08policies\x18\x02 \x03(\t\x12\r\n\x05users\x18\x03 \x03(\t\x12\x10\n\x08provider\x18\x04 \x01(\t\x12\x0e\n\x06\x63laims\x18\x05 \x03(\t\x12\x13\n\x0bseconds_max\x18\x06 \x01(\r\"\xaa\x01\n\x11SetIamRoleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x07\x65nabled\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x17\n\x0frevoke_sessions\x18\x03 \x01(\x08\x12\x11\n\tadd_users\x18\x04 \x03(\t\x12\x14\n\x0cremove_users\x18\x05 \x03(\t\x12\x0e\n\x06\x63laims\x18\x06 \x03(\t\x12\x13\n\x0bseconds_max\x18\x07 \x01(\rB\n\n\x08_enabled\"9\n\x11ListIamRolesReply\x12$\n\x05roles\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.IamRole\"\x8a\x01\n\x0cOidcProvider\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x11\n\tauthority\x18\x04 \x01(\t\x12\x0f\n\x07key_set\x18\x05 \x01(\t\x12%\n\x07sign_on\x18\x06 \x01(\x0b\x32\x14.dwd.admin.v1.SignOn\"H\n\x06SignOn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x0e\n\x06scopes\x18\x04 \x03(\t\"G\n\x16ListOidcProvidersReply\x12-\n\tproviders\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.OidcProvider2\xb4\x10\n\x03Iam\x12r\n\x0cPutIamPolicy\x12!.dwd.admin.v1.PutIamPolicyRequest\x1a\x17.dwd.admin.v1.IamPolicy\"&\x82\xd3\xe4\x93\x02 \x1a\x1b/api/v1/iam/policies/{name}:\x01*\x12\x63\n\x0cGetIamPolicy\x12\x15.dwd.admin.v1.IamName\x1a\x17.dwd.admin.v1.IamPolicy\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/iam/policies/{name}\x12q\n\x0fListIamPolicies\x12\x1c.dwd.admin.v1.ListIamRequest\x1a\".dwd.admin.v1.ListIamPoliciesReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/iam/policies\x12k\n\x0f\x44\x65leteIamPolicy\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"#\x82\xd3\xe4\x93\x02\x1d*\x1b/api/v1/iam/policies/{name}\x12v\n\x0f\x41ttachIamPolicy\x12\x1b.dwd.admin.v1.IamAttachment\x1a\x17.dwd.admin.v1.IamPolicy\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/iam/policies/{name}:attach:\x01*\x12v\n\x0f\x44\x65tachIamPolicy\x12\x1b.dwd.admin.v1.IamAttachment\x1a\x17.dwd.admin.v1.IamPolicy\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/iam/policies/{name}:detach:\x01*\x12_\n\x0e\x43reateIamGroup\x12\x16.dwd.admin.v1.IamGroup\x1a\x16.dwd.admin.v1.IamGroup\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/iam/groups:\x01*\x12k\n\rListIamGroups\x12\x1c.dwd.admin.v1.ListIamRequest\x1a .dwd.admin.v1.ListIamGroupsReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/iam/groups\x12m\n\x0bSetIamGroup\x12 .dwd.admin.v1.SetIamGroupRequest\x1a\x16.dwd.admin.v1.IamGroup\"$\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/iam/groups/{name}:\x01*\x12h\n\x0e\x44\x65leteIamGroup\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"!\x82\xd3\xe4\x93\x02\x1b*\x19/api/v1/iam/groups/{name}\x12h\n\rCreateIamRole\x12\".dwd.admin.v1.CreateIamRoleRequest\x1a\x15.dwd.admin.v1.IamRole\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/iam/roles:\x01*\x12h\n\x0cListIamRoles\x12\x1c.dwd.admin.v1.ListIamRequest\x1a\x1f.dwd.admin.v1.ListIamRolesReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/iam/roles\x12i\n\nSetIamRole\x12\x1f.dwd.admin.v1.SetIamRoleRequest\x1a\x15.dwd.admin.v1.IamRole\"#\x82\xd3\xe4\x93\x02\x1d\x32\x18/api/v1/iam/roles/{name}:\x01*\x12\x66\n\rDeleteIamRole\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\" \x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/iam/roles/{name}\x12r\n\x0fPutOidcProvider\x12\x1a.dwd.admin.v1.OidcProvider\x1a\x1a.dwd.admin.v1.OidcProvider\"\'\x82\xd3\xe4\x93\x02!\x1a\x1c/api/v1/iam/providers/{name}:\x01*\x12v\n\x11ListOidcProviders\x12\x1c.dwd.admin.v1.ListIamRequest\x1a$.dwd.admin.v1.ListOidcProvidersReply\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/iam/providers\x12o\n\x12\x44\x65leteOidcProvider\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"$\x82\xd3\xe4\x93\x02\x1e*\x1c/api/v1/iam/providers/{name}\x12n\n\tSetSignOn\x12\x14.dwd.admin.v1.SignOn\x1a\x1a.dwd.admin.v1.OidcProvider\"/\x82\xd3\xe4\x93\x02)\x1a$/api/v1/iam/providers/{name}/sign-on:\x01*\x12i\n\x0cGetAccessKey\x12!.dwd.admin.v1.GetAccessKeyRequest\x1a\x17.dwd.admin.v1.AccessKey\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/iam/keys/{id}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x64wd/admin/v1/iam.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1cgoogle/api/annotations.proto\"\x17\n\x07IamName\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x10\n\x0eListIamRequest\"\x10\n\x0e\x44\x65leteIamReply\"!\n\x13GetAccessKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\"9\n\x16VerifyAccessKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01\"\'\n\x14VerifyAccessKeyReply\x12\x0f\n\x07matches\x18\x01 \x01(\x08\"k\n\tIamPolicy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\x12\x10\n\x08\x62uilt_in\x18\x03 \x01(\x08\x12\r\n\x05users\x18\x04 \x03(\t\x12\x0e\n\x06groups\x18\x05 \x03(\t\x12\r\n\x05roles\x18\x06 \x03(\t\"5\n\x13PutIamPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\"A\n\x14ListIamPoliciesReply\x12)\n\x08policies\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.IamPolicy\"K\n\rIamAttachment\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05users\x18\x02 \x03(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12\r\n\x05roles\x18\x04 \x03(\t\"9\n\x08IamGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05users\x18\x02 \x03(\t\x12\x10\n\x08policies\x18\x03 \x03(\t\"K\n\x12SetIamGroupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tadd_users\x18\x02 \x03(\t\x12\x14\n\x0cremove_users\x18\x03 \x03(\t\"<\n\x12ListIamGroupsReply\x12&\n\x06groups\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.IamGroup\"\x8d\x01\n\x07IamRole\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x61rn\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\x12\x10\n\x08policies\x18\x04 \x03(\t\x12\r\n\x05users\x18\x05 \x03(\t\x12\x10\n\x08provider\x18\x06 \x01(\t\x12\x0e\n\x06\x63laims\x18\x07 \x03(\t\x12\x13\n\x0bseconds_max\x18\x08 \x01(\r\"|\n\x14\x43reateIamRoleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08policies\x18\x02 \x03(\t\x12\r\n\x05users\x18\x03 \x03(\t\x12\x10\n\x08provider\x18\x04 \x01(\t\x12\x0e\n\x06\x63laims\x18\x05 \x03(\t\x12\x13\n\x0bseconds_max\x18\x06 \x01(\r\"\xaa\x01\n\x11SetIamRoleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x07\x65nabled\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x17\n\x0frevoke_sessions\x18\x03 \x01(\x08\x12\x11\n\tadd_users\x18\x04 \x03(\t\x12\x14\n\x0cremove_users\x18\x05 \x03(\t\x12\x0e\n\x06\x63laims\x18\x06 \x03(\t\x12\x13\n\x0bseconds_max\x18\x07 \x01(\rB\n\n\x08_enabled\"9\n\x11ListIamRolesReply\x12$\n\x05roles\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.IamRole\"\x8a\x01\n\x0cOidcProvider\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\taudiences\x18\x03 \x03(\t\x12\x11\n\tauthority\x18\x04 \x01(\t\x12\x0f\n\x07key_set\x18\x05 \x01(\t\x12%\n\x07sign_on\x18\x06 \x01(\x0b\x32\x14.dwd.admin.v1.SignOn\"H\n\x06SignOn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x0e\n\x06scopes\x18\x04 \x03(\t\"G\n\x16ListOidcProvidersReply\x12-\n\tproviders\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.OidcProvider2\xbb\x11\n\x03Iam\x12r\n\x0cPutIamPolicy\x12!.dwd.admin.v1.PutIamPolicyRequest\x1a\x17.dwd.admin.v1.IamPolicy\"&\x82\xd3\xe4\x93\x02 \x1a\x1b/api/v1/iam/policies/{name}:\x01*\x12\x63\n\x0cGetIamPolicy\x12\x15.dwd.admin.v1.IamName\x1a\x17.dwd.admin.v1.IamPolicy\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/iam/policies/{name}\x12q\n\x0fListIamPolicies\x12\x1c.dwd.admin.v1.ListIamRequest\x1a\".dwd.admin.v1.ListIamPoliciesReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/iam/policies\x12k\n\x0f\x44\x65leteIamPolicy\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"#\x82\xd3\xe4\x93\x02\x1d*\x1b/api/v1/iam/policies/{name}\x12v\n\x0f\x41ttachIamPolicy\x12\x1b.dwd.admin.v1.IamAttachment\x1a\x17.dwd.admin.v1.IamPolicy\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/iam/policies/{name}:attach:\x01*\x12v\n\x0f\x44\x65tachIamPolicy\x12\x1b.dwd.admin.v1.IamAttachment\x1a\x17.dwd.admin.v1.IamPolicy\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/iam/policies/{name}:detach:\x01*\x12_\n\x0e\x43reateIamGroup\x12\x16.dwd.admin.v1.IamGroup\x1a\x16.dwd.admin.v1.IamGroup\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/iam/groups:\x01*\x12k\n\rListIamGroups\x12\x1c.dwd.admin.v1.ListIamRequest\x1a .dwd.admin.v1.ListIamGroupsReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/iam/groups\x12m\n\x0bSetIamGroup\x12 .dwd.admin.v1.SetIamGroupRequest\x1a\x16.dwd.admin.v1.IamGroup\"$\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/iam/groups/{name}:\x01*\x12h\n\x0e\x44\x65leteIamGroup\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"!\x82\xd3\xe4\x93\x02\x1b*\x19/api/v1/iam/groups/{name}\x12h\n\rCreateIamRole\x12\".dwd.admin.v1.CreateIamRoleRequest\x1a\x15.dwd.admin.v1.IamRole\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/iam/roles:\x01*\x12h\n\x0cListIamRoles\x12\x1c.dwd.admin.v1.ListIamRequest\x1a\x1f.dwd.admin.v1.ListIamRolesReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/iam/roles\x12i\n\nSetIamRole\x12\x1f.dwd.admin.v1.SetIamRoleRequest\x1a\x15.dwd.admin.v1.IamRole\"#\x82\xd3\xe4\x93\x02\x1d\x32\x18/api/v1/iam/roles/{name}:\x01*\x12\x66\n\rDeleteIamRole\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\" \x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/iam/roles/{name}\x12r\n\x0fPutOidcProvider\x12\x1a.dwd.admin.v1.OidcProvider\x1a\x1a.dwd.admin.v1.OidcProvider\"\'\x82\xd3\xe4\x93\x02!\x1a\x1c/api/v1/iam/providers/{name}:\x01*\x12v\n\x11ListOidcProviders\x12\x1c.dwd.admin.v1.ListIamRequest\x1a$.dwd.admin.v1.ListOidcProvidersReply\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/iam/providers\x12o\n\x12\x44\x65leteOidcProvider\x12\x15.dwd.admin.v1.IamName\x1a\x1c.dwd.admin.v1.DeleteIamReply\"$\x82\xd3\xe4\x93\x02\x1e*\x1c/api/v1/iam/providers/{name}\x12n\n\tSetSignOn\x12\x14.dwd.admin.v1.SignOn\x1a\x1a.dwd.admin.v1.OidcProvider\"/\x82\xd3\xe4\x93\x02)\x1a$/api/v1/iam/providers/{name}/sign-on:\x01*\x12i\n\x0cGetAccessKey\x12!.dwd.admin.v1.GetAccessKeyRequest\x1a\x17.dwd.admin.v1.AccessKey\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/iam/keys/{id}\x12\x84\x01\n\x0fVerifyAccessKey\x12$.dwd.admin.v1.VerifyAccessKeyRequest\x1a\".dwd.admin.v1.VerifyAccessKeyReply\"\'\x82\xd3\xe4\x93\x02!\"\x1c/api/v1/iam/keys/{id}:verify:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.iam_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_VERIFYACCESSKEYREQUEST'].fields_by_name['secret']._loaded_options = None
+  _globals['_VERIFYACCESSKEYREQUEST'].fields_by_name['secret']._serialized_options = b'\200\001\001'
   _globals['_IAM'].methods_by_name['PutIamPolicy']._loaded_options = None
   _globals['_IAM'].methods_by_name['PutIamPolicy']._serialized_options = b'\202\323\344\223\002 \032\033/api/v1/iam/policies/{name}:\001*'
   _globals['_IAM'].methods_by_name['GetIamPolicy']._loaded_options = None
@@ -71,6 +73,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IAM'].methods_by_name['SetSignOn']._serialized_options = b'\202\323\344\223\002)\032$/api/v1/iam/providers/{name}/sign-on:\001*'
   _globals['_IAM'].methods_by_name['GetAccessKey']._loaded_options = None
   _globals['_IAM'].methods_by_name['GetAccessKey']._serialized_options = b'\202\323\344\223\002\027\022\025/api/v1/iam/keys/{id}'
+  _globals['_IAM'].methods_by_name['VerifyAccessKey']._loaded_options = None
+  _globals['_IAM'].methods_by_name['VerifyAccessKey']._serialized_options = b'\202\323\344\223\002!\"\034/api/v1/iam/keys/{id}:verify:\001*'
   _globals['_IAMNAME']._serialized_start=96
   _globals['_IAMNAME']._serialized_end=119
   _globals['_LISTIAMREQUEST']._serialized_start=121
@@ -79,34 +83,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DELETEIAMREPLY']._serialized_end=155
   _globals['_GETACCESSKEYREQUEST']._serialized_start=157
   _globals['_GETACCESSKEYREQUEST']._serialized_end=190
-  _globals['_IAMPOLICY']._serialized_start=192
-  _globals['_IAMPOLICY']._serialized_end=299
-  _globals['_PUTIAMPOLICYREQUEST']._serialized_start=301
-  _globals['_PUTIAMPOLICYREQUEST']._serialized_end=354
-  _globals['_LISTIAMPOLICIESREPLY']._serialized_start=356
-  _globals['_LISTIAMPOLICIESREPLY']._serialized_end=421
-  _globals['_IAMATTACHMENT']._serialized_start=423
-  _globals['_IAMATTACHMENT']._serialized_end=498
-  _globals['_IAMGROUP']._serialized_start=500
-  _globals['_IAMGROUP']._serialized_end=557
-  _globals['_SETIAMGROUPREQUEST']._serialized_start=559
-  _globals['_SETIAMGROUPREQUEST']._serialized_end=634
-  _globals['_LISTIAMGROUPSREPLY']._serialized_start=636
-  _globals['_LISTIAMGROUPSREPLY']._serialized_end=696
-  _globals['_IAMROLE']._serialized_start=699
-  _globals['_IAMROLE']._serialized_end=840
-  _globals['_CREATEIAMROLEREQUEST']._serialized_start=842
-  _globals['_CREATEIAMROLEREQUEST']._serialized_end=966
-  _globals['_SETIAMROLEREQUEST']._serialized_start=969
-  _globals['_SETIAMROLEREQUEST']._serialized_end=1139
-  _globals['_LISTIAMROLESREPLY']._serialized_start=1141
-  _globals['_LISTIAMROLESREPLY']._serialized_end=1198
-  _globals['_OIDCPROVIDER']._serialized_start=1201
-  _globals['_OIDCPROVIDER']._serialized_end=1339
-  _globals['_SIGNON']._serialized_start=1341
-  _globals['_SIGNON']._serialized_end=1413
-  _globals['_LISTOIDCPROVIDERSREPLY']._serialized_start=1415
-  _globals['_LISTOIDCPROVIDERSREPLY']._serialized_end=1486
-  _globals['_IAM']._serialized_start=1489
-  _globals['_IAM']._serialized_end=3589
+  _globals['_VERIFYACCESSKEYREQUEST']._serialized_start=192
+  _globals['_VERIFYACCESSKEYREQUEST']._serialized_end=249
+  _globals['_VERIFYACCESSKEYREPLY']._serialized_start=251
+  _globals['_VERIFYACCESSKEYREPLY']._serialized_end=290
+  _globals['_IAMPOLICY']._serialized_start=292
+  _globals['_IAMPOLICY']._serialized_end=399
+  _globals['_PUTIAMPOLICYREQUEST']._serialized_start=401
+  _globals['_PUTIAMPOLICYREQUEST']._serialized_end=454
+  _globals['_LISTIAMPOLICIESREPLY']._serialized_start=456
+  _globals['_LISTIAMPOLICIESREPLY']._serialized_end=521
+  _globals['_IAMATTACHMENT']._serialized_start=523
+  _globals['_IAMATTACHMENT']._serialized_end=598
+  _globals['_IAMGROUP']._serialized_start=600
+  _globals['_IAMGROUP']._serialized_end=657
+  _globals['_SETIAMGROUPREQUEST']._serialized_start=659
+  _globals['_SETIAMGROUPREQUEST']._serialized_end=734
+  _globals['_LISTIAMGROUPSREPLY']._serialized_start=736
+  _globals['_LISTIAMGROUPSREPLY']._serialized_end=796
+  _globals['_IAMROLE']._serialized_start=799
+  _globals['_IAMROLE']._serialized_end=940
+  _globals['_CREATEIAMROLEREQUEST']._serialized_start=942
+  _globals['_CREATEIAMROLEREQUEST']._serialized_end=1066
+  _globals['_SETIAMROLEREQUEST']._serialized_start=1069
+  _globals['_SETIAMROLEREQUEST']._serialized_end=1239
+  _globals['_LISTIAMROLESREPLY']._serialized_start=1241
+  _globals['_LISTIAMROLESREPLY']._serialized_end=1298
+  _globals['_OIDCPROVIDER']._serialized_start=1301
+  _globals['_OIDCPROVIDER']._serialized_end=1439
+  _globals['_SIGNON']._serialized_start=1441
+  _globals['_SIGNON']._serialized_end=1513
+  _globals['_LISTOIDCPROVIDERSREPLY']._serialized_start=1515
+  _globals['_LISTOIDCPROVIDERSREPLY']._serialized_end=1586
+  _globals['_IAM']._serialized_start=1589
+  _globals['_IAM']._serialized_end=3824
 # @@protoc_insertion_point(module_scope)

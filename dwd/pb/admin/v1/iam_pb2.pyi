@@ -87,6 +87,47 @@ class GetAccessKeyRequest(_message.Message):
 Global___GetAccessKeyRequest: _TypeAlias = GetAccessKeyRequest  # noqa: Y015
 
 @_typing.final
+class VerifyAccessKeyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    secret: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        secret: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "secret", b"secret"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VerifyAccessKeyRequest: _TypeAlias = VerifyAccessKeyRequest  # noqa: Y015
+
+@_typing.final
+class VerifyAccessKeyReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MATCHES_FIELD_NUMBER: _builtins.int
+    matches: _builtins.bool
+    def __init__(
+        self,
+        *,
+        matches: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["matches", b"matches"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VerifyAccessKeyReply: _TypeAlias = VerifyAccessKeyReply  # noqa: Y015
+
+@_typing.final
 class IamPolicy(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -131,6 +131,11 @@ class IamStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.GetAccessKeyRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.AccessKey.FromString,
                 _registered_method=True)
+        self.VerifyAccessKey = channel.unary_unary(
+                '/dwd.admin.v1.Iam/VerifyAccessKey',
+                request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyReply.FromString,
+                _registered_method=True)
 
 
 class IamServicer:
@@ -271,6 +276,13 @@ class IamServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def VerifyAccessKey(self, request, context):
+        """Says whether an access key has the given secret. Errors: NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_IamServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -368,6 +380,11 @@ def add_IamServicer_to_server(servicer, server):
                     servicer.GetAccessKey,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.GetAccessKeyRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.AccessKey.SerializeToString,
+            ),
+            'VerifyAccessKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.VerifyAccessKey,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -884,6 +901,33 @@ class Iam:
             '/dwd.admin.v1.Iam/GetAccessKey',
             dwd_dot_admin_dot_v1_dot_iam__pb2.GetAccessKeyRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.AccessKey.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def VerifyAccessKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Iam/VerifyAccessKey',
+            dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_iam__pb2.VerifyAccessKeyReply.FromString,
             options,
             channel_credentials,
             insecure,

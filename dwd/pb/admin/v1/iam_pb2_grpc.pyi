@@ -74,6 +74,8 @@ class IamStub:
     """
     GetAccessKey: _grpc.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
+    VerifyAccessKey: _grpc.UnaryUnaryMultiCallable[_iam_pb2.VerifyAccessKeyRequest, _iam_pb2.VerifyAccessKeyReply]
+    """Says whether an access key has the given secret. Errors: NotFound."""
 
 @_typing.type_check_only
 class IamAsyncStub(IamStub):
@@ -120,6 +122,8 @@ class IamAsyncStub(IamStub):
     """
     GetAccessKey: _aio.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]  # type: ignore[assignment]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
+    VerifyAccessKey: _aio.UnaryUnaryMultiCallable[_iam_pb2.VerifyAccessKeyRequest, _iam_pb2.VerifyAccessKeyReply]  # type: ignore[assignment]
+    """Says whether an access key has the given secret. Errors: NotFound."""
 
 class IamServicer(metaclass=_abc_1.ABCMeta):
     """Changes require active version 19. They take effect on every node within five seconds."""
@@ -277,5 +281,13 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.AccessKey, _abc.Awaitable[_admin_pb2.AccessKey]]:
         """Returns an access key with its policy, and without its secret. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def VerifyAccessKey(
+        self,
+        request: _iam_pb2.VerifyAccessKeyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_iam_pb2.VerifyAccessKeyReply, _abc.Awaitable[_iam_pb2.VerifyAccessKeyReply]]:
+        """Says whether an access key has the given secret. Errors: NotFound."""
 
 def add_IamServicer_to_server(servicer: IamServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

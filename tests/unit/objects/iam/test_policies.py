@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.api.admin.rpc.browsing import _keys_of
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.features.sql.core.ranges import ALL
 from dwd.features.sql.tables.buckets import bucket_rows
 from dwd.features.upgrade.rollback_guard import RollbackGuard
@@ -234,3 +234,15 @@ async def test_links_are_signed_with_a_key_without_limits(world: World) -> None:
     await world.key("owner", id="app", secret="long enough")
     await world.key("owner", expires_unix_ms=2**42)
     assert (await _keys_of(world.context, "owner")).access_key == "app"
+
+
+async def test_secret_of_a_key_can_be_verified(world: World) -> None:
+    await world.key("owner", id="app", secret="long enöugh")
+    for secret in ("long enöugh", "long enough", ""):
+        assert (await world.admin("VerifyAccessKey", id="app", secret=secret)).matches == (secret == "long enöugh")
+
+
+async def test_hint_for_a_named_policy_asks_for_no_bucket_and_no_principal(world: World) -> None:
+    with pytest.raises(InvalidArgument) as raised:
+        await world.admin("PutIamPolicy", name="p", document="{}")
+    assert raised.value.hint.startswith("a policy accepts statements with an Effect (Allow or Deny), Action and")
