@@ -24,7 +24,7 @@ QUICK = {
     "rebuild": "--quick",
     "start": "--runs 2",
     "dev_up": "--nodes 6",
-    "workers": "--seconds 2",
+    "workers": "--seconds 2 --rounds 1",
     "fairness": "--seconds 5",
     "overload": "--seconds 3",
     "slow_device": "--seconds 3 --rounds 1",

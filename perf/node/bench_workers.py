@@ -1,6 +1,6 @@
 """Measures the serial share of a node, and projects from it to larger machines.
 
-    python -m perf.node.bench_workers [--nodes 6] [--seconds 6]
+    python -m perf.node.bench_workers [--nodes 6] [--seconds 6] [--rounds 5]
 
 A node can have many gateway workers and device processes, but only one daemon. The serial share is the part of all CPU
 time that the daemons' event loops take. The model leaves out their background work, which does not grow with the load.
@@ -16,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
+from statistics import median
 from typing import NamedTuple
 
 from rich.console import Console
@@ -108,6 +109,14 @@ def lone_rate(cores: set[int], environment: dict[str, str], seconds: float) -> f
     return found.requests / (found.seconds - found.client_seconds / len(cores))
 
 
+def gain_of_second_core(rounds: int, seconds: float) -> str:
+    """Returns the median of alternating rounds, and their spread."""
+    first, second, *_ = sorted(os.sched_getaffinity(0))
+    two = SHARED | {"DWD_GATEWAY_WORKERS": "2"}
+    gains = [lone_rate({first, second}, two, seconds) / lone_rate({first}, ALONE, seconds) for _ in range(rounds)]
+    return f"{judged(median(gains), least=TWO_OF_ONE)} [{min(gains):.2f}, {max(gains):.2f}]"
+
+
 def table_of(alone: dict[Case, Cost], shared: dict[Case, Cost]) -> Table:
     heads = ("ms alone", "serial %", "ms with processes", "serial % (aim)", "with background", "a second alone")
     table = Table("request", *heads, *(f"on {cores} cores" for cores in CORES), box=None)
@@ -128,6 +137,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=6)
     parser.add_argument("--seconds", type=float, default=6.0, help="for each kind of request")
+    parser.add_argument("--rounds", type=int, default=5, help="of one core beside two")
     options, found = parser.parse_args(), []
     print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.2f}")
     for environment in (ALONE, SHARED):
@@ -140,10 +150,8 @@ def main() -> None:
                 cluster.down()
     table = table_of(*found)
     Console(width=160).print(table)
-    first, second, *_ = sorted(os.sched_getaffinity(0))
-    one = lone_rate({first}, ALONE, options.seconds)
-    two = lone_rate({first, second}, SHARED | {"DWD_GATEWAY_WORKERS": "2"}, options.seconds)
-    print(f"one node, {case_name(CASES[-1])}, two cores over one: {(gain := judged(two / one, least=TWO_OF_ONE))}")
+    gain = gain_of_second_core(options.rounds, options.seconds)
+    print(f"one node, {case_name(CASES[-1])}, two cores over one: {gain}")
     sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[4].cells, gain)) else 0)
 
 
