@@ -152,8 +152,8 @@ def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> 
             hint="all other objects were copied; fix the cause and start the job again",
         )
     size = format_bytes(tally.bytes)
-    listed = "listed version" if noun == "version" else noun  # MinIO does not list a/b while there is an a
-    copied = counted(tally.objects - tally.kept, f"{listed} ({size}) is", f"{listed}s ({size}) are", commas=True)
+    which = f"({size}) that the source lists" if noun == "version" else f"({size})"  # MinIO does not list all
+    copied = counted(tally.objects - tally.kept, f"{noun} {which} is", f"{noun}s {which} are", commas=True)
     same = f"{copied} identical in {target}"
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
     left = f"; {newer} skipped: {named}" if tally.kept else ""

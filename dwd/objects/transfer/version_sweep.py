@@ -3,7 +3,7 @@
 Invariants:
 * the latest version of a key is copied first, so an older one never becomes current;
 * only imported versions are deleted, only after the source was asked for their key, and never a locked one;
-* a lock is extended, but never shortened: that is reported as a failure.
+* a lock is extended, but never shortened or lifted: that is reported as a failure.
 """
 
 from __future__ import annotations
@@ -174,7 +174,9 @@ class VersionSweep(Sweep):
         retention = replace(lock, hold=False)
         is_retained_alike = retention == replace(row.lock, hold=False)
         if lock != row.lock:
-            await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold)
+            await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or row.lock.hold)
+        if row.lock.hold and not lock.hold:
+            raise Conflict("transfer.legal_hold", "it has a legal hold here, but not in the source")
         return has_other_tags or lock != row.lock
 
     async def _prune(self) -> None:

@@ -136,6 +136,15 @@ async def test_later_changes_follow_but_no_lock_is_weakened_and_no_own_write_del
     assert len(await site.state("new")) == 4
 
 
+async def test_legal_hold_that_the_source_lacks_stays(site: Site) -> None:
+    named = {"Bucket": "new", "Key": "a", "VersionId": await site.foreign("a", b"x", LONG_AGO_MS)}
+    await site.run()
+    await site.s3.call("put_object_legal_hold", **named, LegalHold={"Status": "ON"})
+    with pytest.raises(Conflict, match="it has a legal hold here"):
+        await site.run()
+    assert await site.s3.code("delete_object", **named) == "AccessDenied"
+
+
 async def test_import_is_refused_where_versions_or_locks_would_be_lost(site: Site) -> None:
     await site.foreign("a", b"x", LONG_AGO_MS)
     await site.s3.call("create_bucket", Bucket="plain")
