@@ -110,7 +110,7 @@ async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tm
         assert [await key.put(f"{BUCKET}/{one}") for one in ("in/k", "out/k")] == [OK, DENIED]
 
 
-@pytest.mark.parametrize("change", ["audience", "issuer", "keys", "deletion"])
+@pytest.mark.parametrize("change", ["audience", "issuer", "keys", "deletion", "unseen deletion"])
 async def test_operators_are_signed_out_for_good_when_another_region_replaces_the_provider(regions, change) -> None:
     both, eu, us = regions
     sign_on, words = SingleSignOn(us.context), {}
@@ -135,7 +135,12 @@ async def test_operators_are_signed_out_for_good_when_another_region_replaces_th
             "issuer": {"issuer": other.issuer},
             "keys": {"key_set": json.dumps({"keys": [other.public]})},
         }
-        if change in changed:
+        if change == "unseen deletion":
+            both.wires.cut("eu", "us")
+            await eu.admin("DeleteOidcProvider", name="corp")
+            await eu.admin("PutOidcProvider", name="corp", **settings)
+            both.wires.heal()
+        elif change in changed:
             await eu.admin("PutOidcProvider", name="corp", **settings | changed[change])
         else:
             await eu.admin("DeleteOidcProvider", name="corp")

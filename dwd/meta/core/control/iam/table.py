@@ -82,7 +82,7 @@ def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None
     """Replaces all attributes of an entity. A provider that is gone or is another signs its operators out."""
     if is_kept(control.tx):
         old = attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
-        if old and (wanted.get(ISSUER) != old.get(ISSUER) or wanted.get(KEYS)):
+        if old and (any(wanted.get(one) != old.get(one) for one in (CREATED, ISSUER)) or wanted.get(KEYS)):
             end_sign_on(control, name)
         control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
         control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *one) for one in wanted.items()])
