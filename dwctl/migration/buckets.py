@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_policies import means_the_same, translate
 from dwctl.migration.plan import Plan
+from dwd.base.units import first_few
 
 if TYPE_CHECKING:
+    from dwd.pb.admin.v1.admin_pb2 import Bucket
     from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketConfigurationInfo
 
 _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -26,13 +28,15 @@ _TARGETS = {
 
 
 class BucketPlanner:
-    """Each bucket records how far its migration from `remote` has come."""
+    """Each bucket records how far its migration has come, and from which address."""
 
     def __init__(self, plan: Plan, remote: str) -> None:
         self._plan, self._client = plan, plan.client
-        self._copying, self._finished = f"copying from {remote}", f"finished from {remote}"
         self._ours: set[str] = set()
         client = plan.client
+        remotes = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
+        source = next((one.endpoint.rstrip("/") for one in remotes if one.name == remote), "") or remote
+        self._copying, self._finished = f"copying from {source}", f"finished from {source}"
         self._existing = {
             one.name: one for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
         }
@@ -47,13 +51,15 @@ class BucketPlanner:
     def plan(self, name: str, files: Mapping[str, str]) -> None:
         plan, client, found = self._plan, self._client, self._existing.get(name)
         now = self._configuration(name) if found else client.configuration_pb.BucketConfigurationInfo(versioning="off")
-        self._ours |= {name} if now.migration in {self._copying, self._finished} else set()
+        if now.migration == self._finished:  # its settings are the operator's by now
+            return
+        self._ours |= {name} if now.migration == self._copying else set()
         encryption, named_key = self._encryption(name, files.get("bucket-encryption.xml", ""))
         if found is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
             plan.add("bucket", client.stub.CreateBucket, request)
-        elif found.objects and name not in self._ours:
-            plan.conflicts.append(f"bucket {name} exists and has objects; empty it, or leave it out with --bucket")
+        elif name not in self._ours and (obstacle := self._obstacle(found, now)):
+            plan.conflicts.append(f"bucket {name} {obstacle}, or leave it out with --bucket")
             return
         elif encryption and (found.encryption != "on" or (named_key and not found.named_key)):
             change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
@@ -70,6 +76,20 @@ class BucketPlanner:
         if name not in self._ours:
             self._document(name, "migration", self._copying)
         self._document(name, "migration", self._finished, is_final=True)
+
+    def _obstacle(self, found: Bucket, now: BucketConfigurationInfo) -> str:
+        """Returns why the objects must not go into a bucket that somebody else has made."""
+        client = self._client
+        if found.objects and now.migration:
+            return f"is marked as {now.migration}; use a remote with that address"
+        if found.objects:
+            return "exists and has objects; empty it"
+        if now.lifecycle:
+            return "exists and has lifecycle rules, which could delete what is copied; remove them"
+        users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+        granted = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=found.name)).granted
+        others = {found.owner, *(one.grantee for one in granted)} - {one.name for one in users if one.admin}
+        return f"exists and is open to {first_few(sorted(others))}; delete it" if others else ""
 
     def _configuration(self, name: str) -> BucketConfigurationInfo:
         request = self._client.configuration_pb.GetBucketConfigurationRequest(bucket=name)

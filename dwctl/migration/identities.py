@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
@@ -199,8 +200,17 @@ class IdentityPlanner:
         elif is_off:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
         elif differing := self._difference(key, found):
-            then = f"delete it with `dwctl key delete {key.id}`, and it is created again"
+            then = (
+                f"regions cannot use an ID twice, so replace it with a new key, and pass --keep-user {found.user}"
+                if self._has_regions
+                else f"delete it with `dwctl key delete {key.id}`, and it is created again"
+            )
             plan.conflicts.append(f"key {key.id} has another {differing} than in the export; {then}")
+
+    @cached_property
+    def _has_regions(self) -> bool:
+        client = self._client
+        return bool(client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions)
 
     def _difference(self, key: Key, found: admin_pb2.AccessKey) -> str:
         if found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):

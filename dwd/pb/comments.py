@@ -241,7 +241,7 @@ COMMENTS = {
     'dwd.admin.v1.BucketConfiguration.GetBucketConfiguration': 'Errors: NotFound.',
     'dwd.admin.v1.BucketConfiguration.SetBucketConfiguration': 'Replaces one document. Errors: InvalidArgument, NotFound, Conflict.',
     'dwd.admin.v1.BucketConfiguration.SetBucketPolicy': 'Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.',
-    'dwd.admin.v1.BucketConfigurationInfo.migration': 'The progress of `dwctl migrate`: "copying from REMOTE" or "finished from REMOTE".',
+    'dwd.admin.v1.BucketConfigurationInfo.migration': 'The progress of `dwctl migrate`: "copying from URL" or "finished from URL".',
     'dwd.admin.v1.BucketConfigurationInfo.policy': 'This and the following documents are empty if the bucket has none.',
     'dwd.admin.v1.BucketConfigurationInfo.retention_mode': 'The default retention: "governance" or "compliance". Empty if there is none.',
     'dwd.admin.v1.BucketConfigurationInfo.versioning': 'One of "off", "enabled" or "suspended".',

@@ -314,15 +314,45 @@ def test_again_copies_late_writes_and_force_names_what_differs(sides: Sides) -> 
     old, new = sides.clients()
     old.put_object(Bucket="last", Key="later", Body=b"y")
     new.put_object(Bucket="last", Key="own", Body=b"z")
+    new.delete_bucket_lifecycle(Bucket="last")
     again = ("--yes", "--accept-omissions", "--bucket=last", "--finish", "--again")
     assert sides.migrate(*again).json["error"]["code"] == "migrate.incomplete"
     assert sides.migrate(*again, "--force").good().json["buckets"]["last"].startswith("1 version differs: 'own'")
     assert [new.get_object(Bucket="last", Key=key)["Body"].read() for key in ("later", "own")] == [b"y", b"z"]
+    with pytest.raises(ClientError, match="NoSuchLifecycleConfiguration"):
+        new.get_bucket_lifecycle_configuration(Bucket="last")
     assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
 
 
 def test_revoked_key_of_the_root_user_stops_the_move(sides: Sides) -> None:
     sides.minio.mc("admin", "user", "svcacct", "rm", "old", "of-root")
+    sides.minio.mc("rb", "old/new-bucket")  # that key has made one on each side
     sides.minio.export()
     assert "user yardstick is not in the export" in sides.migrate("--dry-run").good().json["conflicts"][0]
     assert sides.migrate("--dry-run", "--keep-user=Yardstick").good().json["conflicts"] == []
+
+
+def test_bucket_that_others_have_a_say_in_or_that_the_remote_lacks_stops_the_move(sides: Sides) -> None:
+    minio, dwctl, new = sides.minio, sides.node.dwctl, sides.clients()[1]
+    for bucket in ("theirs", "expiring", "hidden"):
+        minio.mc("mb", f"old/{bucket}")
+    minio.export()
+    minio.mc("rb", "old/hidden")
+    dwctl("bucket", "create", "theirs", "--owner=reader").good()
+    new.create_bucket(Bucket="expiring")
+    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    new.put_bucket_lifecycle_configuration(Bucket="expiring", LifecycleConfiguration={"Rules": [rule]})
+    planned = sides.migrate("--dry-run", "--keep-user=yardstick").good().json
+    assert [one.split(";")[0] for one in planned["conflicts"]] == [
+        "bucket expiring exists and has lifecycle rules, which could delete what is copied",
+        "bucket theirs exists and is open to reader",
+    ]
+    assert "the buckets hidden, which minio does not list" in planned["omissions"][-1]
+
+
+def test_bucket_that_came_from_another_address_is_not_taken_for_finished(sides: Sides) -> None:
+    arguments, _ = sides.minio.as_remote()
+    sides.node.dwctl("remote", "remove", "minio", "--yes").good()
+    sides.node.dwctl(*(one.replace("127.0.0.1", "localhost") for one in arguments)).good()
+    (conflict,) = sides.migrate("--dry-run", "--keep-user=yardstick", "--bucket=docs").good().json["conflicts"]
+    assert conflict.startswith("bucket docs is marked as finished from http://127.0.0.1:")

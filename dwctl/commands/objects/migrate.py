@@ -46,7 +46,7 @@ class MigrationOptions:
         bool, typer.Option("--force", help="Continue although some versions cannot be copied or deleted.")
     ] = False
     again: Annotated[
-        bool, typer.Option("--again", help="Finish buckets again. This brings back what was deleted here.")
+        bool, typer.Option("--again", help="Finish buckets again. This undoes deletions and changes of tags made here.")
     ] = False
     rate: RateOption = ""
     dry_run: DryRunFlag = False
@@ -80,9 +80,12 @@ def minio(
     for name in (due := sorted((chosen.keys() & at_source) - earlier)):
         planner.plan(name, chosen[name])
     transfers.results |= dict.fromkeys(sorted(earlier), "finished earlier, and not compared again")
-    gone = (chosen.keys() | transfers.mirrored()) - at_source - finished
+    gone = transfers.mirrored() - chosen.keys() - at_source - finished
     plan.notes += [f"bucket {one} is finished, and is left alone unless you pass --again" for one in sorted(earlier)]
     plan.notes += [f"bucket {one} is no longer in MinIO; any copy of it stays here" for one in sorted(gone)]
+    if unlisted := sorted(chosen.keys() - at_source - finished):
+        then = "check its address and key, or export again"
+        plan.omissions.append(f"the buckets {first_few(unlisted)}, which {remote} does not list; {then}")
     plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")

@@ -115,7 +115,7 @@ class BucketConfigurationInfo(_message.Message):
     cors: _builtins.str
     tagging: _builtins.str
     migration: _builtins.str
-    """The progress of `dwctl migrate`: "copying from REMOTE" or "finished from REMOTE"."""
+    """The progress of `dwctl migrate`: "copying from URL" or "finished from URL"."""
     def __init__(
         self,
         *,
