@@ -110,6 +110,8 @@ class NodeUpgrader:
         """Starts a wave. A node that is down, or already runs the release, skips the handover."""
         now_ms = self._clock.unix_ms()
         for node in wave:
+            installation = await self._look(node)
+            is_again = installation is not None and str(installation.active) == self.release
             passage = NodeUpgrade(
                 node=node.name,
                 release=self.release,
@@ -117,7 +119,8 @@ class NodeUpgrader:
                 stage=Stage.LEAVING if node.answers and node.release != self.release else Stage.SWITCHING,
                 began_unix_ms=now_ms,
                 stage_unix_ms=now_ms,
-                switched_unix_ms=await self._switched(node),
+                switched_unix_ms=installation.switched_unix_ms if installation else None,
+                crashes_before=installation.crashes if installation and is_again else None,
                 short_before=short,
             )
             await self._note(passage)
@@ -252,10 +255,6 @@ class NodeUpgrader:
             return await self._switcher.look(node.row)
         return None
 
-    async def _switched(self, node: NodeSnapshot) -> int | None:
-        installation = await self._look(node)
-        return None if installation is None else installation.switched_unix_ms
-
     async def _enter(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
         entered = await self._note(passage.at(stage, self._clock.unix_ms(), reason))
         if passage.under_way:
@@ -272,8 +271,11 @@ class NodeUpgrader:
 
 def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
     """Returns why the node cannot complete, based on what its supervisor has seen since this switch."""
-    if installation is None or passage.switched_unix_ms in {None, installation.switched_unix_ms}:
+    if installation is None or passage.switched_unix_ms is None:
         return ""
+    if passage.switched_unix_ms == installation.switched_unix_ms:
+        further = 0 if passage.crashes_before is None else installation.crashes - passage.crashes_before
+        return f"it has crashed {further} more times" if further >= CRASHES_MAX else ""
     if str(installation.active) != passage.release:
         return installation.went_back or f"it was switched to {installation.active} outside this upgrade"
     return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""

@@ -124,8 +124,8 @@ class Rollout:
             is_again = runs == self._upgrade.source and one.job != self._job.id  # resuming asks for another try
             if one.stage is Stage.DONE and runs not in {"", one.release} and not is_again:
                 return await self.fail(name, f"it is running {runs} again")
-            is_ours = one.stage is Stage.DONE and one.job == self._job.id
-            if is_ours and (fault := await self._upgrader.later_fault(one, snapshot.nodes[name])):
+            is_done = one.stage is Stage.DONE and not is_again
+            if is_done and (fault := await self._upgrader.later_fault(one, snapshot.nodes[name])):
                 return await self.fail(name, fault)
         burning = breach(await self._cluster.burns(self._upgrade.judged_since))
         return RolloutFailure(reason=burning) if burning else None

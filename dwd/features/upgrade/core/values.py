@@ -177,6 +177,8 @@ class NodeUpgrade:
     """The job that worked on it last. Only a later one tries a failed node again."""
     switched_unix_ms: int | None = None
     """As its supervisor told it before the switch. Once that has changed, the switch is not ordered again."""
+    crashes_before: int | None = None
+    """The crashes that a node had when it was tried again on the release. Only further ones count."""
     short_before: int = 0
     """So many blocks lacked fragments before it left."""
     tries: int = 0

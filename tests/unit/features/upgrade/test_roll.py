@@ -197,6 +197,23 @@ async def test_upgrade_stops_when_a_node_of_an_earlier_wave_crashes(crashes: int
     is_at(site, NEW, Phase.UPGRADED)
 
 
+@pytest.mark.parametrize(("name", "text"), [("n2", "it has crashed 3 times"), ("n3", "it has crashed 3 more times")])
+@virtually
+async def test_nodes_that_were_switched_before_a_resume_are_still_checked(name: str, text: str) -> None:
+    site = Site(zones="abcde")
+    crashing = {"n4": "n3", "n5": name}
+
+    def crash(switching: str) -> None:
+        for _ in range(3 if switching in crashing else 0):
+            site.crash(crashing[switching])
+
+    site.on_switch = crash
+    failed(await site.run(), "upgrade.stopped", "n3 failed: it has crashed 3 times")
+    failed(await resumed(site), "upgrade.stopped", f"{name} failed: {text}")
+    assert site.machines["n1"].runs == OLD
+    assert (await resumed(site)).state is JobState.DONE
+
+
 @virtually
 async def test_all_go_back_and_the_broken_node_first_when_that_was_ordered() -> None:
     site = Site()
