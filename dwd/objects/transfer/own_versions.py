@@ -83,7 +83,8 @@ class OwnVersions:
         named = self._context, TRANSFER, self._name, row.key
         _ = await versions.describe(*named, change, version=own_id(row), deadline=self._soon())
 
-    async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool) -> None:
+    async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
+        """None leaves that part as it is."""
         named = self._context, TRANSFER, self._name, row.key
         _ = await versions.lock_version(
             *named, version=own_id(row), retention=retention, hold=hold, deadline=self._soon()

@@ -173,8 +173,8 @@ class VersionSweep(Sweep):
             await self._own.set_tags(row, found.headers.tags)
         retention = replace(lock, hold=False)
         is_retained_alike = retention == replace(row.lock, hold=False)
-        if lock != row.lock:
-            await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or row.lock.hold)
+        if not is_retained_alike or lock.hold > row.lock.hold:
+            await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or None)
         if row.lock.hold and not lock.hold:
             raise Conflict("transfer.legal_hold", "it has a legal hold here, but not in the source")
         return has_other_tags or lock != row.lock
