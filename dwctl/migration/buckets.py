@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_policies import means_the_same, translate
 from dwctl.migration.plan import Plan
+from dwctl.migration.source import Source
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:
@@ -30,13 +31,12 @@ _TARGETS = {
 class BucketPlanner:
     """Each bucket records how far its migration has come, and from which address."""
 
-    def __init__(self, plan: Plan, remote: str) -> None:
+    def __init__(self, plan: Plan, source: Source) -> None:
         self._plan, self._client = plan, plan.client
         self._ours: set[str] = set()
         client = plan.client
-        remotes = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
-        source = next((one.endpoint.rstrip("/") for one in remotes if one.name == remote), "") or remote
-        self._copying, self._finished = f"copying from {source}", f"finished from {source}"
+        self._copying = [f"copying from {one}" for one in source.addresses]
+        self._finished = [f"finished from {one}" for one in source.addresses]
         self._existing = {
             one.name: one for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
         }
@@ -46,14 +46,14 @@ class BucketPlanner:
         self._classes = {one.name for one in classes.classes}
 
     def is_finished(self, name: str) -> bool:
-        return name in self._existing and self._configuration(name).migration == self._finished
+        return name in self._existing and self._configuration(name).migration in self._finished
 
     def plan(self, name: str, files: Mapping[str, str]) -> None:
         plan, client, found = self._plan, self._client, self._existing.get(name)
         now = self._configuration(name) if found else client.configuration_pb.BucketConfigurationInfo(versioning="off")
-        if now.migration == self._finished:  # its settings are the operator's by now
+        if now.migration in self._finished:  # its settings are the operator's by now
             return
-        self._ours |= {name} if now.migration == self._copying else set()
+        self._ours |= {name} if now.migration in self._copying else set()
         encryption, named_key = self._encryption(name, files.get("bucket-encryption.xml", ""))
         if found is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
@@ -74,14 +74,14 @@ class BucketPlanner:
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
         if name not in self._ours:
-            self._document(name, "migration", self._copying)
-        self._document(name, "migration", self._finished, is_final=True)
+            self._document(name, "migration", self._copying[0])
+        self._document(name, "migration", self._finished[0], is_final=True)
 
     def _obstacle(self, found: Bucket, now: BucketConfigurationInfo) -> str:
         """Returns why the objects must not go into a bucket that somebody else has made."""
         client = self._client
         if found.objects and now.migration:
-            return f"is marked as {now.migration}; use a remote with that address"
+            return f"is marked as {now.migration}; if that is this server, pass the address as --moved-from"
         if found.objects:
             return "exists and has objects; empty it"
         if now.lifecycle:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.jobs import follow_job, given, start_job
+from dwctl.migration.source import Source
 from dwctl.output import Output
 from dwctl.session import Client
 from dwd.base.errors import DwError, OutcomeUnknown
@@ -26,9 +27,9 @@ _CAUSES = {
 class Transfers:
     """`results` has the conclusion of each bucket's import, and `failures` its error."""
 
-    def __init__(self, client: Client, sink: Output, remote: str, *, rate: str, force: bool) -> None:
-        self._force = force
-        self._client, self._sink, self._remote, self._rate = client, sink, remote, rate
+    def __init__(self, client: Client, sink: Output, source: Source, *, rate: str, force: bool) -> None:
+        self._force, self._aliases = force, source.aliases
+        self._client, self._sink, self._remote, self._rate = client, sink, source.remote, rate
         self.results: dict[str, str] = {}
         self.failures: dict[str, str] = {}
 
@@ -42,7 +43,7 @@ class Transfers:
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
         """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room."""
         mirrored, left = self.mirrored(), []
-        for bucket in self._import([one for one in buckets if one not in mirrored], is_final=False):
+        for bucket in self._import([one for one in buckets if one not in mirrored], exact=()):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
                 mirrored.add(bucket)
@@ -50,8 +51,11 @@ class Transfers:
                 left.append(bucket)
         return left
 
-    def finish(self, buckets: Sequence[str], gone: Collection[str]) -> Iterator[str]:
-        """Ends the mirrors, also of those that are `gone`. Yields each bucket once a whole pass finds no difference."""
+    def finish(self, buckets: Sequence[str], gone: Collection[str], in_use: Collection[str]) -> Iterator[str]:
+        """Ends the mirrors, also of those that are `gone`. Yields each bucket once a whole pass finds no difference.
+
+        Buckets that are `in_use` here only gain what they lack.
+        """
         client = self._client
         jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind))
         running = [job.job for job in jobs if job.arguments["here"] in {*buckets, *gone}]
@@ -59,15 +63,15 @@ class Transfers:
             _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
         for job in running:
             _ = follow_job(client, Output(as_json=True), job)
-        yield from self._import(buckets, is_final=True)
+        yield from self._import(buckets, exact=set(buckets) - set(in_use))
 
-    def _import(self, buckets: Sequence[str], *, is_final: bool) -> Iterator[str]:
+    def _import(self, buckets: Sequence[str], *, exact: Collection[str]) -> Iterator[str]:
         """Yields each bucket that was copied whole. One that fails does not stop the others."""
         for first in range(0, len(buckets), IMPORTS_AT_ONCE):
             started = {}
             for bucket in buckets[first : first + IMPORTS_AT_ONCE]:
                 try:
-                    flags = {"delete": "yes" if is_final else "", "best_effort": "yes" if self._force else ""}
+                    flags = {"delete": "yes" if bucket in exact else "", "best_effort": "yes" if self._force else ""}
                     started[bucket] = self._start(IMPORT, bucket, **flags)
                 except OutcomeUnknown:
                     raise
@@ -92,8 +96,8 @@ class Transfers:
             page = client.ask(client.jobs.ListJobs, request)
             for job in page.jobs:
                 said = job.arguments
-                named = said.get("remote"), said.get("there"), said.get("versions"), said.get("prefix", "")
-                if named == (self._remote, said.get("here"), "yes", ""):
+                named = said.get("there"), said.get("versions"), said.get("prefix", "")
+                if said.get("remote") in self._aliases and named == (said.get("here"), "yes", ""):
                     yield job
             if not (page.more and page.jobs):
                 return

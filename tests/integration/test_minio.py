@@ -310,18 +310,31 @@ def test_finish_that_is_killed_at_each_step_goes_on(sides: Sides) -> None:
     assert int(sides.node.dwctl("bucket", "quota", "last").good().json["bytes"]) == 1 << 30
 
 
-def test_again_copies_late_writes_and_force_names_what_differs(sides: Sides) -> None:
+def test_again_copies_late_writes_and_deletes_nothing(sides: Sides) -> None:
     old, new = sides.clients()
     old.put_object(Bucket="last", Key="later", Body=b"y")
+    old.delete_object(Bucket="last", Key="late", VersionId="null")
     new.put_object(Bucket="last", Key="own", Body=b"z")
     new.delete_bucket_lifecycle(Bucket="last")
-    again = ("--yes", "--accept-omissions", "--bucket=last", "--finish", "--again")
-    assert sides.migrate(*again).json["error"]["code"] == "migrate.incomplete"
-    assert sides.migrate(*again, "--force").good().json["buckets"]["last"].startswith("1 version differs: 'own'")
-    assert [new.get_object(Bucket="last", Key=key)["Body"].read() for key in ("later", "own")] == [b"y", b"z"]
+    sides.migrate("--yes", "--accept-omissions", "--bucket=last", "--finish", "--again").good()
+    read = [new.get_object(Bucket="last", Key=key)["Body"].read() for key in ("late", "later", "own")]
+    assert read == [b"x", b"y", b"z"]
     with pytest.raises(ClientError, match="NoSuchLifecycleConfiguration"):
         new.get_bucket_lifecycle_configuration(Bucket="last")
     assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
+
+
+def test_finish_through_another_remote_ends_the_mirror_and_force_names_what_differs(sides: Sides) -> None:
+    sides.minio.mc("mb", "old/forced")
+    sides.minio.export()
+    chosen = ("--yes", "--accept-omissions", "--bucket=forced")
+    sides.migrate(*chosen).good()
+    sides.clients()[1].put_object(Bucket="forced", Key="own", Body=b"z")
+    sides.node.dwctl(*("second" if one == "minio" else one for one in sides.minio.as_remote()[0])).good()
+    finish = (*chosen, "--finish", "--remote=second")
+    assert sides.migrate(*finish).json["error"]["code"] == "migrate.incomplete"
+    assert sides.migrate(*finish, "--force").good().json["buckets"]["forced"].startswith("1 version differs: 'own'")
+    assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
 
 
 def test_revoked_key_of_the_root_user_stops_the_move(sides: Sides) -> None:
@@ -354,5 +367,7 @@ def test_bucket_that_came_from_another_address_is_not_taken_for_finished(sides: 
     arguments, _ = sides.minio.as_remote()
     sides.node.dwctl("remote", "remove", "minio", "--yes").good()
     sides.node.dwctl(*(one.replace("127.0.0.1", "localhost") for one in arguments)).good()
-    (conflict,) = sides.migrate("--dry-run", "--keep-user=yardstick", "--bucket=docs").good().json["conflicts"]
-    assert conflict.startswith("bucket docs is marked as finished from http://127.0.0.1:")
+    chosen, address = ("--dry-run", "--keep-user=yardstick", "--bucket=docs"), sides.minio.s3["endpoint"]
+    (conflict,) = sides.migrate(*chosen).good().json["conflicts"]
+    assert conflict.startswith(f"bucket docs is marked as finished from {address};")
+    assert sides.migrate(*chosen, f"--moved-from={address}").good().json["conflicts"] == []

@@ -15,6 +15,7 @@ from dwctl.migration.buckets import BucketPlanner
 from dwctl.migration.identities import IdentityPlanner
 from dwctl.migration.minio_export import read_buckets, read_iam
 from dwctl.migration.plan import Plan
+from dwctl.migration.source import find_source
 from dwctl.migration.transfers import MIRRORS_MAX, Transfers
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag
@@ -28,7 +29,19 @@ UNLISTED = (
     "MinIO does not list a/b while a is an object or a delete marker, so such objects are not copied; "
     "docs/how-to/migrate-minio.md shows how to find them"
 )
-OPTIONS = ("finish", "bucket", "root", "accept_omissions", "keep_user", "force", "again", "rate", "dry_run", "yes")
+OPTIONS = (
+    "finish",
+    "bucket",
+    "root",
+    "accept_omissions",
+    "keep_user",
+    "force",
+    "again",
+    "moved_from",
+    "rate",
+    "dry_run",
+    "yes",
+)
 
 
 @frozen
@@ -46,8 +59,10 @@ class MigrationOptions:
         bool, typer.Option("--force", help="Continue although some versions cannot be copied or deleted.")
     ] = False
     again: Annotated[
-        bool, typer.Option("--again", help="Finish buckets again. This undoes deletions and changes of tags made here.")
+        bool,
+        typer.Option("--again", help="Copy late writes to finished buckets. Deleted versions and old tags return."),
     ] = False
+    moved_from: Annotated[list[str] | None, typer.Option(help="An earlier address of this MinIO; repeatable.")] = None
     rate: RateOption = ""
     dry_run: DryRunFlag = False
     yes: YesFlag = False
@@ -71,10 +86,11 @@ def minio(
     if options.again and not options.finish:
         raise InvalidArgument("migrate.again", "`--again` requires `--finish`")
     export, chosen = read_iam(iam), _chosen(read_buckets(buckets), options.bucket)
-    plan, transfers = Plan(client), Transfers(client, sink, remote, rate=options.rate, force=options.force)
+    source = find_source(client, remote, options.moved_from or ())
+    plan, transfers = Plan(client), Transfers(client, sink, source, rate=options.rate, force=options.force)
     at_source = transfers.at_source()
     IdentityPlanner(plan, export, options.root, options.keep_user or ()).plan()
-    planner = BucketPlanner(plan, remote)
+    planner = BucketPlanner(plan, source)
     finished = set(filter(planner.is_finished, at_source | chosen.keys()))
     earlier = set[str]() if options.again else finished & chosen.keys()
     for name in (due := sorted((chosen.keys() & at_source) - earlier)):
@@ -83,7 +99,7 @@ def minio(
     gone = transfers.mirrored() - chosen.keys() - at_source - finished
     plan.notes += [f"bucket {one} is finished, and is left alone unless you pass --again" for one in sorted(earlier)]
     plan.notes += [f"bucket {one} is no longer in MinIO; any copy of it stays here" for one in sorted(gone)]
-    if unlisted := sorted(chosen.keys() - at_source - finished):
+    if unlisted := sorted(chosen.keys() - at_source - earlier):
         then = "check its address and key, or export again"
         plan.omissions.append(f"the buckets {first_few(unlisted)}, which {remote} does not list; {then}")
     plan.notes += [UNLISTED] if due else []
@@ -134,7 +150,7 @@ def _copy(transfers: Transfers, buckets: list[str]) -> str:
 
 
 def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]) -> str:
-    for bucket in transfers.finish(buckets, transfers.mirrored() - at_source):
+    for bucket in transfers.finish(buckets, transfers.mirrored() - at_source, finished):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()
     _require_whole(transfers)
