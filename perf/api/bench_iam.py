@@ -23,7 +23,7 @@ from botocore.credentials import Credentials
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from perf.harness import s3_load
-from perf.harness.aims import KIB, judged
+from perf.harness.aims import CROWD, KIB, judged
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster, dwctl
 
 BUCKET, ROLE = "iam", "arn:aws:iam:::role/bench"
@@ -92,7 +92,7 @@ def cost_ms(cluster: Cluster, keys: Keys, verb: str, seconds: float) -> float:
     return (cluster.cpu_seconds() - before) / len(result.latencies) * 1e3
 
 
-async def sessions_per_second(url: str, form: Keys, keys: Keys | None, seconds: float) -> float:
+async def sessions_per_second(url: str, form: Keys, keys: Keys | None, clients: int, seconds: float) -> float:
     """Sends the same request again and again, so that the client costs little."""
     body, headers = urlencode({**form, "RoleArn": ROLE}), {"Content-Type": "application/x-www-form-urlencoded"}
     request = AWSRequest("POST", f"{url}/", headers, body)
@@ -108,7 +108,7 @@ async def sessions_per_second(url: str, form: Keys, keys: Keys | None, seconds: 
                     count += b"<SessionToken>" in await answer.read()
         return count
 
-    return sum(await asyncio.gather(*(client() for _ in range(CLIENTS)))) / (time.monotonic() - began)
+    return sum(await asyncio.gather(*(client() for _ in range(clients)))) / (time.monotonic() - began)
 
 
 def measure(cluster: Cluster, rounds: int, seconds: float) -> list[str]:
@@ -131,8 +131,10 @@ def measure(cluster: Cluster, rounds: int, seconds: float) -> list[str]:
         ({"Action": "AssumeRole"}, callers["ten policies"]),
         ({"Action": "AssumeRoleWithWebIdentity", "WebIdentityToken": token}, None),
     ):
-        rate = asyncio.run(sessions_per_second(cluster.s3["endpoint"], form, keys, 5 * seconds))
-        lines.append(f"{form['Action']}: {judged(rate, least=SESSIONS_MIN, digits=0)} a second")
+        # Each response waits for its audit record, so it takes many clients to keep a node busy.
+        for clients, least in ((CLIENTS, None), (CROWD, SESSIONS_MIN)):
+            rate = asyncio.run(sessions_per_second(cluster.s3["endpoint"], form, keys, clients, 5 * seconds))
+            lines.append(f"{form['Action']}, {clients} clients: {judged(rate, least=least, digits=0)} a second")
     return lines
 
 
