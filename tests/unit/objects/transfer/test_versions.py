@@ -145,6 +145,22 @@ async def test_legal_hold_that_the_source_lacks_stays(site: Site) -> None:
     assert await site.s3.code("delete_object", **named) == "AccessDenied"
 
 
+async def test_legal_hold_that_is_placed_during_an_import_stays(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    named = {"Key": "a", "VersionId": await site.foreign("a", b"x", LONG_AGO_MS)}
+    await site.run()
+    retention, set_lock = {"Mode": "GOVERNANCE", "RetainUntilDate": SOON}, OwnVersions.set_lock
+    await site.s3.call("put_object_retention", Bucket="old", **named, Retention=retention)
+
+    async def overtaken(*given: Any, **more: Any) -> None:
+        await site.s3.call("put_object_legal_hold", Bucket="new", **named, LegalHold={"Status": "ON"})
+        await set_lock(*given, **more)
+
+    monkeypatch.setattr(OwnVersions, "set_lock", overtaken)
+    await site.run(best_effort="yes")
+    found = await site.s3.call("head_object", Bucket="new", **named)
+    assert (found["ObjectLockMode"], found["ObjectLockLegalHoldStatus"]) == ("GOVERNANCE", "ON")
+
+
 async def test_import_is_refused_where_versions_or_locks_would_be_lost(site: Site) -> None:
     await site.foreign("a", b"x", LONG_AGO_MS)
     await site.s3.call("create_bucket", Bucket="plain")
