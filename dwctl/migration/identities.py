@@ -15,6 +15,7 @@ from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
 from dwctl.migration.minio_policies import means_the_same, narrowings, translate
 from dwctl.migration.plan import Plan
+from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.units import first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 
@@ -179,7 +180,7 @@ class IdentityPlanner:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
             return
         policy = "" if key.policy is None else translate(key.policy).document
-        problem = self._problem_of_field("key.id", key.id)
+        problem = self._problem_of_field("key.id", key.id) or self._problem_in_regions(key)
         if key.policy is not None and not problem:
             problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
             problem = problem or (
@@ -215,8 +216,20 @@ class IdentityPlanner:
     def _difference(self, key: Key, found: admin_pb2.AccessKey) -> str:
         if found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):
             return "policy or expiry"
+        return "" if self._has_secret(key) else "secret"
+
+    def _has_secret(self, key: Key) -> bool:
         request = self._client.iam_pb.VerifyAccessKeyRequest(id=key.id, secret=key.secret)
-        return "" if self._client.ask(self._client.iam.VerifyAccessKey, request).matches else "secret"
+        return bool(self._client.ask(self._client.iam.VerifyAccessKey, request).matches)
+
+    def _problem_in_regions(self, key: Key) -> str:
+        try:
+            _ = self._has_regions and self._has_secret(key)
+        except AlreadyExists:
+            return "it was deleted here, and regions cannot use an ID twice; give its application a new key"
+        except NotFound:
+            pass
+        return ""
 
     def _has_limit(self, found: admin_pb2.AccessKey, policy: object) -> bool:
         if policy is None or not found.has_policy:

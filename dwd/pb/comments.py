@@ -708,7 +708,7 @@ COMMENTS = {
     'dwd.admin.v1.Iam.SetIamGroup': 'Adds and removes members. Errors: NotFound.',
     'dwd.admin.v1.Iam.SetIamRole': 'Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound.',
     'dwd.admin.v1.Iam.SetSignOn': 'Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors: InvalidArgument, NotFound.',
-    'dwd.admin.v1.Iam.VerifyAccessKey': 'Says whether an access key has the given secret. Errors: NotFound.',
+    'dwd.admin.v1.Iam.VerifyAccessKey': 'Says whether an access key has the given secret. Errors: NotFound, or AlreadyExists if the key is deleted and regions cannot use its id again.',
     'dwd.admin.v1.IamAttachment.name': 'The name of the policy.',
     'dwd.admin.v1.IamPolicy.document': 'The policy in JSON, as it was submitted.',
     'dwd.admin.v1.IamPolicy.users': 'The users that the policy is attached to.',

@@ -17,6 +17,7 @@ from urllib.request import urlopen
 import pytest
 from botocore.exceptions import ClientError
 
+from dwctl.dev.layout import free_ports
 from dwd.base.units import MIB
 from perf.peers.minio import SingleMinIO
 from tests.fakes.iam import policy
@@ -95,6 +96,7 @@ BUCKETS = ("docs", "locked", "paused", "public")
 class Sides:
     minio: SingleMinIO
     node: Node
+    regions: str
     arguments: list[str]
 
     def migrate(self, *more: str) -> Ran:
@@ -119,6 +121,7 @@ def sides(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
     if not SingleMinIO.installed():
         pytest.skip("minio and mc are not on PATH: see docs/testing.md")
     minio, node = SingleMinIO(tmp_path_factory.mktemp("minio")), Node(tmp_path_factory.mktemp("dwd"))
+    regions = f"127.0.0.1:{free_ports(1)[0]}"
     try:
         minio.up()
         for name, document in POLICIES.items():
@@ -127,13 +130,15 @@ def sides(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
         for command in COMMANDS.replace("2027-06-01", SOON.isoformat()).strip().splitlines():
             minio.mc(*command.split())
         fill(minio.client())
+        node.config.write_text(node.config.read_text().replace("[listen]", f'[listen]\nregions = "{regions}"'))
         node.init()
         with node.daemon() as daemon:
             node.wait_ready(daemon)
             arguments, keys = minio.as_remote()
             node.env |= keys
             node.dwctl(*arguments).good()
-            yield Sides(minio, node, ["migrate", "minio", *minio.export(), "--remote=minio", "--root=yardstick"])
+            command = ["migrate", "minio", *minio.export(), "--remote=minio", "--root=yardstick"]
+            yield Sides(minio, node, regions, command)
     finally:
         minio.down()
 
@@ -361,6 +366,29 @@ def test_bucket_that_others_have_a_say_in_or_that_the_remote_lacks_stops_the_mov
         "bucket theirs exists and is open to reader",
     ]
     assert "the buckets hidden, which minio does not list" in planned["omissions"][-1]
+
+
+def test_again_is_refused_for_a_finished_bucket_that_the_remote_lacks(sides: Sides) -> None:
+    sides.minio.mc("rb", "old/forced")
+    chosen = ("--keep-user=yardstick", "--bucket=forced", "--finish", "--dry-run")
+    plain, again = (sides.migrate(*chosen, *more).good().json["omissions"] for more in ((), ("--again",)))
+    assert again[:-1] == plain
+    assert "the buckets forced, which minio does not list" in again[-1]
+
+
+def test_plan_names_key_ids_that_regions_cannot_use_again(sides: Sides) -> None:
+    dwctl, chosen = sides.node.dwctl, ("--keep-user=yardstick", "--bucket=docs", "--accept-omissions")
+    dwctl("region", "init", "eu", "--endpoint", sides.regions, "--yes").good()
+    changed = ("--secret-key=s3cr3t-another", "--policy=policy.json")  # MinIO drops a policy that is not repeated
+    sides.minio.mc("admin", "user", "svcacct", "edit", "old", "narrow", *changed)
+    sides.minio.mc("admin", "user", "svcacct", "add", "old", "Writer", "--access-key", "fresh")
+    sides.minio.export()
+    (conflict,) = sides.migrate(*chosen, "--dry-run").good().json["conflicts"]
+    assert conflict.startswith("key narrow has another secret than in the export; regions cannot use an ID twice")
+    dwctl("key", "delete", "narrow", "--yes").good()
+    moved = sides.migrate(*chosen, "--yes").good().json
+    assert moved["additions"] == {"key": 1}
+    assert any(one.startswith("key narrow: it was deleted here") for one in moved["omissions"])
 
 
 def test_bucket_that_came_from_another_address_is_not_taken_for_finished(sides: Sides) -> None:

@@ -181,8 +181,12 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
 
 
 async def has_secret(context: AdminContext, access_key: str, secret: str) -> bool:
-    """Raises NotFound."""
-    row = await set_access_key(context, access_key, enabled=None)
+    """Raises NotFound, or AlreadyExists for a deleted key whose id cannot be used again."""
+    try:
+        row = await set_access_key(context, access_key, enabled=None)
+    except NotFound:
+        await _require_new_to_regions(context, access_key)
+        raise
     stored = decrypt_secret(context.keyring().for_purpose(PURPOSE), access_key, row.sealed_secret)
     return secrets.compare_digest(stored.encode(), secret.encode())
 

@@ -277,7 +277,8 @@ class IamServicer:
         raise NotImplementedError('Method not implemented!')
 
     def VerifyAccessKey(self, request, context):
-        """Says whether an access key has the given secret. Errors: NotFound.
+        """Says whether an access key has the given secret. Errors: NotFound, or AlreadyExists if the key is deleted and
+        regions cannot use its id again.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -75,7 +75,9 @@ class IamStub:
     GetAccessKey: _grpc.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
     VerifyAccessKey: _grpc.UnaryUnaryMultiCallable[_iam_pb2.VerifyAccessKeyRequest, _iam_pb2.VerifyAccessKeyReply]
-    """Says whether an access key has the given secret. Errors: NotFound."""
+    """Says whether an access key has the given secret. Errors: NotFound, or AlreadyExists if the key is deleted and
+    regions cannot use its id again.
+    """
 
 @_typing.type_check_only
 class IamAsyncStub(IamStub):
@@ -123,7 +125,9 @@ class IamAsyncStub(IamStub):
     GetAccessKey: _aio.UnaryUnaryMultiCallable[_iam_pb2.GetAccessKeyRequest, _admin_pb2.AccessKey]  # type: ignore[assignment]
     """Returns an access key with its policy, and without its secret. Errors: NotFound."""
     VerifyAccessKey: _aio.UnaryUnaryMultiCallable[_iam_pb2.VerifyAccessKeyRequest, _iam_pb2.VerifyAccessKeyReply]  # type: ignore[assignment]
-    """Says whether an access key has the given secret. Errors: NotFound."""
+    """Says whether an access key has the given secret. Errors: NotFound, or AlreadyExists if the key is deleted and
+    regions cannot use its id again.
+    """
 
 class IamServicer(metaclass=_abc_1.ABCMeta):
     """Changes require active version 19. They take effect on every node within five seconds."""
@@ -288,6 +292,8 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         request: _iam_pb2.VerifyAccessKeyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.VerifyAccessKeyReply, _abc.Awaitable[_iam_pb2.VerifyAccessKeyReply]]:
-        """Says whether an access key has the given secret. Errors: NotFound."""
+        """Says whether an access key has the given secret. Errors: NotFound, or AlreadyExists if the key is deleted and
+        regions cannot use its id again.
+        """
 
 def add_IamServicer_to_server(servicer: IamServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
