@@ -348,12 +348,14 @@ def main(arguments: Iterable[str] | None = None) -> None:
         beside = [turn for at, turn in turns.items() if busy.first <= at <= busy.last]
         during = {verb: [seconds for turn in beside for seconds in turn[verb]] for verb in VERBS}
         show(console, write_mb_s, small, idle, busy, Waits(before=before, during=during))
+        ratio = ""
         if MinIO.installed():
             cluster.down()
             theirs = minio_mb_s(scratch / "minio", options.size, options.mib * MIB // options.size)
             ratio = judged(idle.mb_s / theirs, least=REBUILD_OF_MINIO)
             console.print(f"MinIO heals the large objects at {theirs:.0f} MB/s; dwd over MinIO: {ratio}")
         console.print(f"load average {os.getloadavg()[0]:.1f}")
+    sys.exit(1 if "!" in ratio else 0)
 
 
 if __name__ == "__main__":
