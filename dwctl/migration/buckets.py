@@ -80,7 +80,7 @@ class BucketPlanner:
     def _obstacle(self, found: Bucket, now: BucketConfigurationInfo) -> str:
         """Returns why the objects must not go into a bucket that somebody else has made."""
         client = self._client
-        if found.objects and now.migration:
+        if now.migration:
             return f"is marked as {now.migration}; if that is this server, pass the address as --moved-from"
         if found.objects:
             return "exists and has objects; empty it"
