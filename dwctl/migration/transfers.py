@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.jobs import follow_job, given, start_job
@@ -41,9 +41,13 @@ class Transfers:
         return {job.arguments["here"] for job in self._jobs(MIRROR)}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
-        """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room."""
+        """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room.
+
+        A mirror through another remote is replaced, because that may have a former address.
+        """
+        self._cancel((job for job in self._jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
         mirrored, left = self.mirrored(), []
-        for bucket in self._import([one for one in buckets if one not in mirrored], exact=()):
+        for bucket in self._import({one: {} for one in buckets if one not in mirrored}):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
                 mirrored.add(bucket)
@@ -56,23 +60,24 @@ class Transfers:
 
         Buckets that are `in_use` here only gain what they lack.
         """
-        client = self._client
-        jobs = (job for kind in (MIRROR, IMPORT) for job in self._jobs(kind))
-        running = [job.job for job in jobs if job.arguments["here"] in {*buckets, *gone}]
+        self._cancel((job for kind in (MIRROR, IMPORT) for job in self._jobs(kind)), {*buckets, *gone})
+        yield from self._import({one: {"in_use" if one in in_use else "delete": "yes"} for one in buckets})
+
+    def _cancel(self, jobs: Iterable[jobs_pb2.JobInfo], buckets: Collection[str]) -> None:
+        client, running = self._client, [job.job for job in jobs if job.arguments["here"] in buckets]
         for job in running:
             _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
         for job in running:
             _ = follow_job(client, Output(as_json=True), job)
-        yield from self._import(buckets, exact=set(buckets) - set(in_use))
 
-    def _import(self, buckets: Sequence[str], *, exact: Collection[str]) -> Iterator[str]:
-        """Yields each bucket that was copied whole. One that fails does not stop the others."""
+    def _import(self, flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+        """Takes the flags for each bucket. Yields each that was copied whole. One that fails does not stop the rest."""
+        buckets, best_effort = list(flags), "yes" if self._force else ""
         for first in range(0, len(buckets), IMPORTS_AT_ONCE):
             started = {}
             for bucket in buckets[first : first + IMPORTS_AT_ONCE]:
                 try:
-                    flags = {"delete": "yes" if bucket in exact else "", "best_effort": "yes" if self._force else ""}
-                    started[bucket] = self._start(IMPORT, bucket, **flags)
+                    started[bucket] = self._start(IMPORT, bucket, **flags[bucket], best_effort=best_effort)
                 except OutcomeUnknown:
                     raise
                 except DwError as error:

@@ -55,7 +55,7 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
     "backup.take_over": {"discard": _TRUE},
     "backup.verify": {"depth": _choice},
     "bucket.empty": {"versions": _choice},
-    "bucket.import": {"replace": _choice, "versions": _YES, "delete": _YES, "best_effort": _YES},
+    "bucket.import": {"replace": _choice, "versions": _YES, "delete": _YES, "in_use": _YES, "best_effort": _YES},
     "bucket.mirror": {"outward": _YES, "delete": _YES, "versions": _YES},
     "bucket.profile": {"tier": _choice, "criticality": _choice, "fallback": _YES, "convert": _YES},
     "cluster.verify": {"pages": _YES},

@@ -327,6 +327,17 @@ def test_again_copies_late_writes_and_deletes_nothing(sides: Sides) -> None:
     with pytest.raises(ClientError, match="NoSuchLifecycleConfiguration"):
         new.get_bucket_lifecycle_configuration(Bucket="last")
     assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
+    again = ("--yes", "--accept-omissions", "--bucket=public", "--finish", "--again")
+    new.put_object(Bucket="public", Key="both", Body=b"new")
+    until("MinIO has a later one", lambda: put_later(old, new, "public", "both"))
+    assert "'both': it was written here, and later" in sides.migrate(*again).json["error"]["message"]
+    assert new.get_object(Bucket="public", Key="both")["Body"].read() == b"new"
+
+
+def put_later(old: Any, new: Any, bucket: str, key: str) -> bool:
+    old.put_object(Bucket=bucket, Key=key, Body=b"old")
+    theirs, ours = (s3.head_object(Bucket=bucket, Key=key)["LastModified"] for s3 in (old, new))
+    return theirs > ours
 
 
 def test_finish_through_another_remote_ends_the_mirror_and_force_names_what_differs(sides: Sides) -> None:
@@ -399,3 +410,17 @@ def test_bucket_that_came_from_another_address_is_not_taken_for_finished(sides: 
     (conflict,) = sides.migrate(*chosen).good().json["conflicts"]
     assert conflict.startswith(f"bucket docs is marked as finished from {address};")
     assert sides.migrate(*chosen, f"--moved-from={address}").good().json["conflicts"] == []
+
+
+def test_mirror_from_a_former_address_is_noticed_and_replaced(sides: Sides) -> None:
+    sides.minio.mc("mb", "old/empty")
+    sides.minio.export()
+    chosen, address = (
+        ("--yes", "--accept-omissions", "--keep-user=yardstick", "--bucket=empty"),
+        sides.minio.s3["endpoint"],
+    )
+    sides.migrate(*chosen, "--remote=second").good()
+    assert f"is marked as copying from {address}" in sides.migrate(*chosen, "--finish").json["error"]["message"]
+    sides.migrate(*chosen, f"--moved-from={address}").good()
+    (mirror,) = sides.node.dwctl("bucket", "mirrors").good().json["mirrors"]
+    assert mirror["source"] == "s3://empty on minio"

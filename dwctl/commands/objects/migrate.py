@@ -60,7 +60,7 @@ class MigrationOptions:
     ] = False
     again: Annotated[
         bool,
-        typer.Option("--again", help="Copy late writes to finished buckets. Deleted versions and old tags return."),
+        typer.Option("--again", help="Copy late writes to finished buckets. Versions deleted here return."),
     ] = False
     moved_from: Annotated[list[str] | None, typer.Option(help="An earlier address of this MinIO; repeatable.")] = None
     rate: RateOption = ""

@@ -8,7 +8,8 @@ The source may be written to meanwhile: what changed is copied by the next sweep
 stop the rest, and fail the job at its end by name.
 
 With `versions`, the sweeps copy every version, and those that verify also compare tags and locks. With `delete` too,
-the job succeeds only if a whole sweep finds no difference. With `best_effort`, it names the differences and succeeds.
+the job succeeds only if a whole sweep finds no difference. So it does with `in_use`, which replaces nothing that
+clients have written here. With `best_effort`, it names the differences and succeeds.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
 """To verify: a source that is still written to never stays the same."""
-REPLACE, VERSIONS, DELETE, BEST_EFFORT = "replace", "versions", "delete", "best_effort"
+REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT = "replace", "versions", "delete", "in_use", "best_effort"
 OLDER, ALL = "older", "all"
 """What of this cluster's objects may be replaced by one of the source that differs."""
 
@@ -46,6 +47,8 @@ class ImportKind:
         versions, deletes = read_flag(arguments, VERSIONS), read_flag(arguments, DELETE)
         if deletes and not versions:
             raise InvalidArgument("transfer.arguments", "`--delete` requires `--versions`", hint="or use a mirror")
+        if read_flag(arguments, IN_USE) and (deletes or not versions):
+            raise InvalidArgument("transfer.arguments", f"{IN_USE} requires {VERSIONS}, and excludes {DELETE}")
         if versions:
             found = await count_versions(*await self._places.versions(between), between.prefix)
         else:
@@ -78,8 +81,9 @@ class ImportKind:
         """Look again until nothing differs. Raises Conflict when something could not be copied."""
         between, _ = self._read(job.arguments)
         sweep = await self._sweep(job, between, verifies=True)
+        must_settle = read_flag(job.arguments, DELETE) or read_flag(job.arguments, IN_USE)
         try:
-            await prove(job, sweep, between.here, must_settle=read_flag(job.arguments, DELETE))
+            await prove(job, sweep, between.here, must_settle=must_settle)
         except Conflict as error:
             if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
                 raise
@@ -101,7 +105,8 @@ class ImportKind:
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
             raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
-        return read_pair(self.name, arguments, frozenset({REPLACE, VERSIONS, DELETE, BEST_EFFORT})), spec == ALL
+        known = frozenset({REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT})
+        return read_pair(self.name, arguments, known), spec == ALL
 
     async def _sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
         _, replaces_newer = self._read(job.arguments)
@@ -112,6 +117,7 @@ class ImportKind:
                 replaces_newer=replaces_newer,
                 deletes=deletes,
                 verifies=verifies,
+                in_use=read_flag(job.arguments, IN_USE),
             )
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
         return Sweep(

@@ -41,6 +41,7 @@ from dwd.runtime.pacing import TokenBucket
 VERSIONS_AT_ONCE = 48
 SMALL_BYTES_MAX = MIB
 """Larger versions are copied only OBJECTS_AT_ONCE at a time."""
+WRITTEN_TWICE = "it was written here, and later in the source"
 
 
 @frozen
@@ -50,6 +51,8 @@ class VersionOptions:
     deletes: bool
     verifies: bool = False
     """Compares tags and locks, with a request for each version. With `deletes`, a client's own version is a failure."""
+    in_use: bool = False
+    """Clients write to the target, so their objects and tags are never replaced. Each that differs is a failure."""
 
 
 class VersionSweep(Sweep):
@@ -92,6 +95,9 @@ class VersionSweep(Sweep):
         kept = [one for one in planned if self._must_keep(one, is_versioned=is_versioned)]
         self._troubles += [FailedObject(key=one.source.key, why=KEPT_NEWER) for one in kept]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, kept))
+        clashing = [one for one in planned if self._options.in_use and _is_own(one.there) and id(one) not in skipped]
+        self._troubles += [FailedObject(key=one.source.key, why=WRITTEN_TWICE) for one in clashing]
+        skipped |= set(map(id, clashing))
         due = [one for one in planned if not one.is_copied and id(one) not in skipped]
         self._page_bytes = sum(one.source.size for one in planned)
         self._passed = self._page_bytes - sum(one.source.size for one in due)
@@ -124,7 +130,7 @@ class VersionSweep(Sweep):
 
     def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
         """Returns whether a client's null version is in the way, and may not be replaced."""
-        if (row := copy.there) is None or origin_of(row.headers, row.modified) is not None:
+        if (row := copy.there) is None or not _is_own(row):
             return False
         is_later = is_newer(remote_object(object_info(row)), _as_object(copy.source))
         return is_versioned or (is_later and not self._replaces_newer)
@@ -169,7 +175,7 @@ class VersionSweep(Sweep):
         if row is None or found is None:
             return True
         lock, has_other_tags = found.headers.lock or UNLOCKED, decode_more(row.headers).tags != found.headers.tags
-        if has_other_tags:
+        if has_other_tags and not self._options.in_use:
             await self._own.set_tags(row, found.headers.tags)
         retention = replace(lock, hold=False)
         is_retained_alike = retention == replace(row.lock, hold=False)
@@ -177,6 +183,8 @@ class VersionSweep(Sweep):
             await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or None)
         if row.lock.hold and not lock.hold:
             raise Conflict("transfer.legal_hold", "it has a legal hold here, but not in the source")
+        if has_other_tags and self._options.in_use:
+            raise Conflict("transfer.other_tags", "it has other tags here than in the source")
         return has_other_tags or lock != row.lock
 
     async def _prune(self) -> None:
@@ -189,7 +197,7 @@ class VersionSweep(Sweep):
             if gone and not await next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source()
             if self._options.verifies:
-                own = (row for rows in page.values() for row in rows if not origin_of(row.headers, row.modified))
+                own = (row for rows in page.values() for row in rows if _is_own(row))
                 self._troubles += [_failed(row, "it was written here, not in the source") for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
             self.tally, after = self._with_troubles(), next(reversed(page))
@@ -214,6 +222,11 @@ class VersionSweep(Sweep):
     def _with_troubles(self) -> SweepProgress:
         troubles, self._troubles = self._troubles, []
         return self.tally.with_troubles(troubles)
+
+
+def _is_own(row: ObjectRow | None) -> bool:
+    """Returns whether a client has written it, not an import."""
+    return row is not None and origin_of(row.headers, row.modified) is None
 
 
 def _failed(row: ObjectRow, why: str) -> FailedObject:

@@ -26,6 +26,7 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.core.version_plan import VersionCopy, plan_key
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.transfer.own_versions import OwnVersions
+from dwd.objects.transfer.version_sweep import VersionSweep
 from dwd.runtime.clock import SystemRng
 from tests.contract.remote_bucket_contract import Given
 from tests.fakes.iam import Client, World, policy, serving
@@ -159,6 +160,36 @@ async def test_legal_hold_that_is_placed_during_an_import_stays(site: Site, monk
     await site.run(best_effort="yes")
     found = await site.s3.call("head_object", Bucket="new", **named)
     assert (found["ObjectLockMode"], found["ObjectLockLegalHoldStatus"]) == ("GOVERNANCE", "ON")
+
+
+async def test_target_in_use_keeps_its_objects_and_tags_and_names_them(site: Site) -> None:
+    tagged = {"Bucket": "new", "Key": "a", "VersionId": await site.foreign("a", b"x", LONG_AGO_MS)}
+    await site.run()
+    tags = [{"Key": "of", "Value": "new"}]
+    await site.s3.call("put_object_tagging", **tagged, Tagging={"TagSet": tags})
+    with pytest.raises(Conflict, match=r"1 version differs: 'a'.* other tags here"):
+        await site.run(in_use="yes")
+    assert (await site.s3.call("get_object_tagging", **tagged))["TagSet"] == tags
+
+    for bucket in ("here", "there"):
+        await site.s3.call("create_bucket", Bucket=bucket)
+        await site.s3.call("put_object", Bucket=bucket, Key="k", Body=bucket.encode())
+    with pytest.raises(Conflict, match="1 version differs: 'k': it was written here, and later in the source"):
+        await site.run("here", there="there", in_use="yes")
+    assert (await site.s3.call("get_object", Bucket="here", Key="k"))["Body"].read() == b"here"
+
+
+@pytest.mark.parametrize("flag", ["delete", "in_use"])
+async def test_last_import_fails_while_the_source_changes(site: Site, flag: str, monkeypatch) -> None:
+    run = VersionSweep.run
+
+    async def after_a_write(sweep: VersionSweep) -> Any:
+        await site.s3.call("put_object", Bucket="old", Key="k", Body=b"x")
+        return await run(sweep)
+
+    monkeypatch.setattr(VersionSweep, "run", after_a_write)
+    with pytest.raises(Conflict, match="still being written to"):
+        await site.run(**{flag: "yes"})
 
 
 async def test_import_is_refused_where_versions_or_locks_would_be_lost(site: Site) -> None:
