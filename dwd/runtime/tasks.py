@@ -59,6 +59,14 @@ class Tasks:
         task.add_done_callback(self._ended)
         return task
 
+    def spawn_around(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
+        """Start `coro`, which awaits `inner`. If it is refused, or cancelled before it begins, `inner` is closed."""
+        try:
+            self.spawn(coro, name=name).add_done_callback(lambda _: inner.close())
+        except (Unavailable, Busy):
+            inner.close()
+            raise
+
     async def close(self) -> None:
         """Refuse new tasks, cancel all, wait for them up to `close_seconds`. Safe to call again, and from a member."""
         self._closed = True

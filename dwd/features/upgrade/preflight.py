@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from contextlib import suppress
 from functools import partial
 from typing import Protocol
@@ -65,14 +66,14 @@ class Preflight:
         checks.check_waivers(spec.waived)
         rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
         parts = await asyncio.gather(
-            _within(SOURCE_SECONDS, self._daemons(), Check.NODES, Check.CERTIFICATES),
-            _within(SOURCE_SECONDS, self._losses(), Check.QUORUM, Check.SURVIVAL),
-            _within(SOURCE_SECONDS, self._disks(rows), Check.DISK),
-            _within(SOURCE_SECONDS, self._backups(), Check.BACKUPS),
-            _within(SOURCE_SECONDS, self._budgets(), Check.ERROR_BUDGET),
+            _within(SOURCE_SECONDS, self._daemons, Check.NODES, Check.CERTIFICATES),
+            _within(SOURCE_SECONDS, self._losses, Check.QUORUM, Check.SURVIVAL),
+            _within(SOURCE_SECONDS, partial(self._disks, rows), Check.DISK),
+            _within(SOURCE_SECONDS, self._backups, Check.BACKUPS),
+            _within(SOURCE_SECONDS, self._budgets, Check.ERROR_BUDGET),
         )
         # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
-        release = self._release(target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
+        release = partial(self._release, target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
         tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
         found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
         return tuple(found[check] for check in Check)
@@ -164,10 +165,12 @@ async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> N
     return NodeInspection(node=row.name, silence=silence)
 
 
-async def _within(seconds: float, judging: Awaitable[list[PreflightResult]], *judged: Check) -> list[PreflightResult]:
+async def _within(
+    seconds: float, judge: Callable[[], Awaitable[list[PreflightResult]]], *judged: Check
+) -> list[PreflightResult]:
     try:
         async with asyncio.timeout(seconds):
-            return await judging
+            return await judge()
     except TimeoutError:
         why = f"no response within {seconds:.0f} s"
     except DwError as error:

@@ -136,7 +136,7 @@ class Engine:
 
     def spawn(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None:
         """Background work for the group's replica, with its errors kept to that replica."""
-        _ = self._tasks.spawn(self._contained(group, self.replicas.get(group), work), name=f"{name}-{group}")
+        self._tasks.spawn_around(self._contained(group, self.replicas.get(group), work), work, name=f"{name}-{group}")
 
     def close_replica(self, replica: Replica, error: DwError) -> None:
         replica.closed = True

@@ -140,8 +140,7 @@ class Persister:
             self._refuse(error)
             self._ended(batch, _WriteState.REFUSED)
         else:
-            task = self._tasks.spawn(self._written(batch, written, began), name="persist")
-            task.add_done_callback(lambda _: written.close())  # had it been cancelled before it began
+            self._tasks.spawn_around(self._written(batch, written, began), written, name="persist")
 
     async def _written(self, batch: _Batch, written: Coroutine[Any, Any, None], began: float) -> None:
         try:

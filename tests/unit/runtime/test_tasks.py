@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 
 import pytest
 
@@ -133,3 +134,15 @@ async def test_members_are_cancelled_when_the_block_raises() -> None:
     with pytest.raises(KeyError):
         await block()
     assert started[0].cancelled()
+
+
+async def test_inner_coroutine_is_closed_when_its_task_never_begins() -> None:
+    async def around(inner) -> None:
+        await inner
+
+    cancelled, refused = forever(), forever()
+    async with Tasks("raft", Reports()) as tasks:
+        tasks.spawn_around(around(cancelled), cancelled, name="compact")
+    with pytest.raises(Unavailable):
+        tasks.spawn_around(around(refused), refused, name="compact")
+    assert [inspect.getcoroutinestate(one) for one in (cancelled, refused)] == [inspect.CORO_CLOSED] * 2

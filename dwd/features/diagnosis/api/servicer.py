@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import grpc
@@ -167,8 +168,10 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
         raise InvalidArgument("doctor.no_check", f"unknown check {min(unknown)[:64]!r}", hint=hint)
     topology = context.meta.view.topology()
     facts = Facts(now_ms=context.clock.unix_ms(), asked=context.get(Installation).name)
-    asked = [_ask(name, source(context)) for name, source in _SOURCES.items()]
-    asked += [_ask(name, _of_feature(name, source(context))) for one in added for name, source in one.sources.items()]
+    asked = [_ask(name, source, context) for name, source in _SOURCES.items()]
+    asked += [
+        _ask(name, partial(_of_feature, name, source), context) for one in added for name, source in one.sources.items()
+    ]
     for addition in await asyncio.gather(*asked):
         facts = addition(facts)
     return pb.RunChecksReply(
@@ -179,15 +182,19 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
     )
 
 
-async def _of_feature(source: str, answer: Awaitable[object]) -> sources.Addition:
-    found = await answer
+async def _of_feature(
+    source: str, read: Callable[[Any], Awaitable[object]], context: FeatureContext
+) -> sources.Addition:
+    found = await read(context)
     return lambda facts: replace(facts, of_features={**facts.of_features, source: found})
 
 
-async def _ask(source: str, answer: Awaitable[sources.Addition]) -> sources.Addition:
+async def _ask(
+    source: str, read: Callable[[FeatureContext], Awaitable[sources.Addition]], context: FeatureContext
+) -> sources.Addition:
     try:
         async with asyncio.timeout(SOURCE_SECONDS):
-            return await answer
+            return await read(context)
     except TimeoutError:
         why = f"no response within {SOURCE_SECONDS:.0f} s"
     except DwError as error:

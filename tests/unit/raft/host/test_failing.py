@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from pathlib import Path
 
 import pytest
@@ -104,3 +105,12 @@ async def test_a_new_replica_lives_when_work_for_its_predecessor_fails(tmp_path:
             await asyncio.sleep(0)
         assert host.status(GROUP).failed is None
         assert host.status(GROUP).replica == 202
+
+
+async def test_background_work_is_closed_when_the_host_stops_before_it_begins(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        host = (await cluster.leader()).host
+        work = asyncio.sleep(60)
+        host._engine.spawn(GROUP, work, name="compact")
+        await host._tasks.close()
+        assert inspect.getcoroutinestate(work) == inspect.CORO_CLOSED
