@@ -48,6 +48,7 @@ def committed(cluster: Cluster) -> dict[str, str]:
     return {node["name"]: node["grpc"] for node in found["nodes"]}
 
 
+@pytest.mark.slow
 def test_a_node_is_found_again_when_it_comes_back_under_another_name(cluster: Cluster) -> None:
     path, known = cluster.config("n5"), cluster.node("n5")["grpc"]
     settings = path.read_text()

@@ -28,6 +28,7 @@ def test_script_refuses_a_target_that_is_no_address_of_loopback(target: str) -> 
         require_loopback(target)
 
 
+@pytest.mark.slow
 def test_guesser_is_locked_out_at_all_nodes_until_an_operator_lets_it_in(cluster: Cluster) -> None:
     attack = attack_on(cluster)
     user, key = attack.employ("ann")

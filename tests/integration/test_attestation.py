@@ -23,6 +23,7 @@ def control(report: Any, paragraph: str) -> Any:
     return next(one for one in report["assessment"]["controls"] if one["control"]["paragraph"] == paragraph)
 
 
+@pytest.mark.slow
 def test_review_and_incident_are_in_a_package_that_verifies_offline(cluster: Cluster, tmp_path: Path) -> None:
     ask(cluster, "user", "create", "leaver")
     review = ask(cluster, "compliance", "review", "open", "--yes")["id"]

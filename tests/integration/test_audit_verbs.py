@@ -25,6 +25,7 @@ def audit(cluster: Cluster, *words: str | Path) -> Any:
     return cluster.dwctl("audit", *map(str, words)).good().json
 
 
+@pytest.mark.slow
 def test_act_is_found_exported_proven_and_shown(cluster: Cluster, tmp_path: Path) -> None:
     with bucket(cluster, "audit-verbs") as name:
         wanted = ("--bucket", name, "--action", "s3:CreateBucket", "--outcome", "ok")

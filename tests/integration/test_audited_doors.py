@@ -42,6 +42,7 @@ def seen(splunk: Splunk, name: str) -> set[tuple[str, str, str]]:
     return {(action, own.get("target", ""), own["outcome"]) for action, own in facts if own.get("bucket") == name}
 
 
+@pytest.mark.slow
 def test_acts_at_several_doors_reach_the_trail_and_a_sink(cluster: Cluster, tmp_path: Path) -> None:
     name, keys = "audited-doors", cluster.document["s3"]
     s3, confined = client_at(keys, keys["endpoints"][-1]), str(tmp_path / "confined" / "cluster.json")

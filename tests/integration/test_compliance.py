@@ -52,6 +52,7 @@ def with_tls(make_cluster: MakeCluster, root: Path, nodes: int) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 def test_bucket_refuses_plain_http_and_what_cannot_be_tried_is_not_assessed(cluster: Cluster) -> None:
     s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
     with bucket(cluster, "guarded") as name:

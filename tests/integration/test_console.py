@@ -26,6 +26,7 @@ def test_link_of_dwctl_opens_every_page_of_the_menu(cluster: Cluster) -> None:
     assert all(name in shown for name in cluster.names)
 
 
+@pytest.mark.slow
 def test_link_is_valid_on_the_node_that_was_chosen(cluster: Cluster) -> None:
     origins = set()
     for name in cluster.names:

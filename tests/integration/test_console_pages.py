@@ -164,6 +164,7 @@ def test_auditor_sees_names_but_reads_and_changes_nothing(admin: Visitor, name: 
         cluster.dwctl("token", "revoke", token["id"], "--yes").good()
 
 
+@pytest.mark.slow
 def test_run_is_rehearsed_started_paused_resumed_and_cancelled(admin: Visitor) -> None:
     dry_run = admin.post("/ui/runbooks/incident-opening", action="prepare", **{"parameter.title": "a&b <i>"}).json
     assert "title=a&b <i>" in sound(admin, dry_run["go_to"]).text

@@ -67,6 +67,7 @@ def is_refusal(line: str) -> bool:
     return words[:1] == ["GetObject"] and words[1] == words[2] != "0"
 
 
+@pytest.mark.slow
 def test_bundle_holds_every_node_and_the_doctor_when_all_answer(six: Cluster, tmp_path: Path) -> None:
     assert six.dwctl("debug", "bundle", str(tmp_path / "b.tar.gz")).good().json["missing"] == []
     files = files_of(tmp_path / "b.tar.gz")
@@ -80,6 +81,7 @@ def test_bundle_holds_every_node_and_the_doctor_when_all_answer(six: Cluster, tm
     assert not any(six.document["s3"]["secret_key"] in text for text in files.values())
 
 
+@pytest.mark.slow
 def test_perf_measures_every_part_and_leaves_nothing_when_a_node_is_named(six: Cluster) -> None:
     before = set(six.data("n2").iterdir())
     measured = six.dwctl("debug", "perf", "--node", "n2").good().json["measured"]

@@ -24,6 +24,7 @@ GAP_SECONDS_MAX = 4.0
 BEFORE, AFTER = 20, 30
 
 
+@pytest.mark.slow
 def test_writes_go_on_nearly_at_once_when_their_leader_is_told_to_stop(cluster: Cluster) -> None:
     leader = cluster.leader("shard")
     urls = dict(zip(cluster.names, cluster.document["s3"]["endpoints"], strict=True))

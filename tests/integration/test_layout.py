@@ -26,6 +26,7 @@ def by_profile(plan: dict[str, Any], profile: str) -> dict[str, Any]:
     return next(found for found in plan["survivals"] if found["profile"] == profile)
 
 
+@pytest.mark.slow
 def test_a_seventh_node_is_planned_and_an_older_layout_refused_when_less_would_be_survived(cluster: Cluster) -> None:
     with bucket(cluster, "planned") as name:
         s3 = cluster.document["s3"]

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import pytest
 
 from dwctl.client import CALL_SECONDS, channel_options, translate
 from dwctl.context import read_cluster
@@ -37,6 +38,7 @@ def refused(cluster: Cluster, context: str, *arguments: str) -> str:
     return code
 
 
+@pytest.mark.slow
 def test_roles_hold_on_real_daemons(cluster: Cluster, tmp_path: Path) -> None:
     until("operators are known", lambda: cluster.dwctl("operator", "list").good().json["operators"])
     body = tmp_path / "body"
@@ -155,6 +157,7 @@ def test_revocation_is_in_force_within_five_seconds_on_every_node_for_what_is_op
     cluster.dwctl("bucket", "delete", "open", "--yes").good()
 
 
+@pytest.mark.slow
 def test_operator_whose_certificate_was_lost_comes_back_through_a_node(cluster: Cluster, tmp_path: Path) -> None:
     until("operators are known", lambda: cluster.dwctl("operator", "list").good().json["operators"])
     lost, found = tmp_path / "lost", tmp_path / "found"

@@ -17,6 +17,7 @@ def set_profile(cluster: Cluster, name: str, profile: str, *more: str) -> dict[s
     return ended
 
 
+@pytest.mark.slow
 def test_a_bucket_changes_its_profile_while_clients_read_and_write(cluster: Cluster) -> None:
     with bucket(cluster, "changing") as name:
         client = Anywhere(cluster)

@@ -24,6 +24,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
+@pytest.mark.slow
 def test_tour_shows_what_a_node_answers_and_the_client_works(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "c", 1)
     try:

@@ -192,6 +192,7 @@ def test_nothing_is_left_behind_when_uploads_stay_half_finished(cluster: Cluster
     until("all fragments are collected", lambda: held(cluster) <= before, seconds=90)
 
 
+@pytest.mark.slow
 def test_nothing_is_left_behind_when_clients_vanish_in_mid_body(cluster: Cluster) -> None:
     before = cluster.fragments_kept()
     s3 = cluster.document["s3"]

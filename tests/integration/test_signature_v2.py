@@ -17,6 +17,7 @@ from tests.integration.harness import Cluster
 pytestmark = pytest.mark.integration
 
 
+@pytest.mark.slow
 def test_version_2_is_accepted_except_for_buckets_under_a_framework(
     make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -61,6 +61,7 @@ def s3_at(cluster: Cluster, node: str) -> Any:
     return client_at(cluster.document["s3"], f"http://{cluster.node(node)['s3']}", read_seconds=60)
 
 
+@pytest.mark.slow
 def test_requests_count_against_the_objective_of_their_bucket(cluster: Cluster, tmp_path: Path) -> None:
     with bucket(cluster, "timed") as name:
         catch_up(cluster)

@@ -28,6 +28,7 @@ def rows(cluster: Cluster, text: str, *more: str) -> Any:
     return cluster.dwctl("sql", "query", text, *more).good().json["rows"]
 
 
+@pytest.mark.slow
 def test_view_of_partitions_is_read_and_each_file_is_recorded_once(cluster: Cluster) -> None:
     name, keys = "sql-files", cluster.document["s3"]
     s3 = client_at(keys, keys["endpoint"])

@@ -21,6 +21,7 @@ def rows(cluster: Cluster, text: str) -> Any:
     return cluster.dwctl("sql", text).good().json["rows"]
 
 
+@pytest.mark.slow
 def test_other_nodes_have_the_objects_and_a_reading_of_the_trail_is_recorded(cluster: Cluster) -> None:
     token = cluster.dwctl("token", "create", "tables", "--role", "auditor").good().json
     with bucket(cluster, "sql-tables") as name:

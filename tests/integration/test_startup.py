@@ -105,6 +105,7 @@ def test_second_daemon_is_refused_on_the_same_directory_and_the_first_goes_on(no
         assert daemon.end() == 0
 
 
+@pytest.mark.slow
 def test_gateway_worker_stores_and_serves_objects_by_itself(node: Node) -> None:
     node.configure("[gateway]\nworkers = 1\nworker_silence_seconds = 600\n")
     with node.daemon() as daemon:

@@ -47,6 +47,7 @@ def zoned(tmp_path: Path) -> Iterator[Cluster]:
         running.remove(made)
 
 
+@pytest.mark.slow
 def test_a_node_that_is_failed_over_leads_nothing_and_serves_nobody_until_it_returns(cluster: Cluster) -> None:
     name = cluster.leader()
     try:

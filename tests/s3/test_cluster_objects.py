@@ -76,6 +76,7 @@ def failure(call: Any, **arguments: Any) -> tuple[str, int]:
     return answer["Error"]["Code"], answer["ResponseMetadata"]["HTTPStatusCode"]
 
 
+@pytest.mark.slow
 def test_files_of_64_mib_come_back_when_moved_by_the_transfer_manager(s3: Any, tmp_path: Any) -> None:
     source, target = tmp_path / "up", tmp_path / "down"
     source.write_bytes(os.urandom(64 * MIB))

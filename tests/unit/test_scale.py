@@ -12,6 +12,7 @@ from perf.cluster.scale.fleet import Fleet
 from perf.cluster.scale.table import How, Row
 
 
+@pytest.mark.slow
 def test_every_part_gives_figures_within_its_aims_when_the_cluster_is_small(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

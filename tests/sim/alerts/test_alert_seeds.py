@@ -20,6 +20,7 @@ def play_each(play: Callable[[int], object], numbers: Iterable[int], what: str) 
             raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "harm", [Harm.KILL, *(pytest.param(one, marks=pytest.mark.campaign) for one in list(Harm)[1:])]
 )

@@ -61,6 +61,7 @@ def test_kind_and_code_arrive_when_the_text_is_long(character: str, length: int)
     assert text.startswith(back.message)
 
 
+@pytest.mark.slow
 @given(
     st.binary(max_size=200)
     | st.recursive(st.none() | st.integers() | st.text(), st.lists).map(json.dumps).map(str.encode)

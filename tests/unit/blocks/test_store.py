@@ -127,6 +127,7 @@ async def test_writes_are_refused_when_one_more_loss_would_not_be_survived(tmp_p
             await put(cluster, BIG)
 
 
+@pytest.mark.slow
 async def test_a_write_goes_on_when_a_node_hangs(tmp_path: Path) -> None:
     async with MemoryCluster(tmp_path) as cluster:
         cluster.wire.stuck[NodeId(4)] = asyncio.Event()

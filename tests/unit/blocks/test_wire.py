@@ -125,6 +125,7 @@ async def test_blocks_of_every_size_travel_when_nodes_speak_grpc(tmp_path: Path)
         await store.close()
 
 
+@pytest.mark.slow
 async def test_no_fragment_is_lost_when_the_certificate_is_renewed_under_way(tmp_path: Path) -> None:
     async with wired(tmp_path) as (cluster, remote, _, renew):
         store = store_over(cluster, remote)

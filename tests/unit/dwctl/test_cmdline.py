@@ -61,6 +61,7 @@ def test_every_verb_has_examples_that_its_own_parser_takes() -> None:
             one.command.make_context(verb, list(one.rest))
 
 
+@pytest.mark.slow
 def test_plain_values_are_read_as_typer_reads_them() -> None:
     theirs = tree.declared(command_tree())
     for verb in verbs():

@@ -253,6 +253,7 @@ def test_damage_is_found_when_opened(tmp_path: Path, wrong: str) -> None:
         open_machine(tmp_path / "g")
 
 
+@pytest.mark.slow
 def test_damage_is_found_and_kept_in_mind_when_met_at_run_time(tmp_path: Path) -> None:
     group = Group(tmp_path / "g")
     entries = [group.entry(put(f"key-{n:06d}", 1_000), after=n, sequence=n + 1) for n in range(4_000)]

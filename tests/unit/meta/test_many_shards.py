@@ -152,6 +152,7 @@ async def test_usage_is_that_of_all_shards(shards: Shards) -> None:
     assert await held(shards) == {}
 
 
+@pytest.mark.slow
 async def test_usage_of_many_buckets_takes_few_questions(tmp_path: Path) -> None:
     """Neither one for each of them, nor one for each page of what others hold."""
     shards = Shards(tmp_path, (b"", shard_key("m", "")))

@@ -71,6 +71,7 @@ def test_idle_session_is_forgotten_by_log_position() -> None:
     assert table._removed == {1}
 
 
+@pytest.mark.slow
 def test_forgotten_session_is_not_made_again_when_its_registration_comes_late() -> None:
     table = Sessions()
     for number in range(SESSIONS_MAX):

@@ -159,6 +159,7 @@ def check(cluster: JobCluster, _row: JobRow) -> None:
         assert {box_version(one.box) for one in keys.boxes(tx, ListBoxes(kind=kind)).boxes} == {2}
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 def test_keys_are_rotated_once_when_the_runner_dies_or_sleeps_at_any_moment() -> None:
     assert survive(Scenario(kinds=kinds, kind="keyring.rotate", prepare=prepare, check=check)) > 30

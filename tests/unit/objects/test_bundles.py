@@ -237,6 +237,7 @@ async def test_member_leaves_alone_when_its_object_changes_its_class(node: Objec
     assert await read(node, "b") == body("b")
 
 
+@pytest.mark.slow
 async def test_another_region_gets_each_member_without_its_neighbours(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
         eu, us, _ = (site.node for site in world.sites)

@@ -45,6 +45,7 @@ async def test_blocks_of_the_repetition_are_given_up_and_those_of_the_first_requ
     assert len(left) == counts.blocks - BLOCKS, "what was staged is collected through metadata, the rest is gone"
 
 
+@pytest.mark.slow
 async def test_bucket_of_the_same_name_begins_anew(node: ObjectNode) -> None:
     await put(node)
     await node.service.delete(ADMIN, "bkt", "k", deadline=soon())

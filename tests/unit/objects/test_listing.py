@@ -35,6 +35,7 @@ OBJECT = ObjectRow(
 UPLOAD = UploadRow(bucket="bkt", key="k", upload="0" * 32, initiated=Stamp(0), headers=HEADERS, checksum="")
 
 
+@pytest.mark.slow
 async def test_listing_objects_with_hundreds_of_headers_holds_nobody_up(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

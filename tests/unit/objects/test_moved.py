@@ -65,6 +65,7 @@ async def set_policy(node: ObjectNode, profile: str) -> None:
         await node.meta.shard(group, UnsealBucket(bucket="bkt", bucket_epoch=epoch), deadline=soon())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocks", [2, 34])
 async def test_a_write_that_began_before_the_policy_changed_says_what_its_blocks_should_be(
     node: ObjectNode, blocks: int

@@ -198,6 +198,7 @@ def test_failed_disk_is_not_taken_for_a_missing_file(tmp_path: Path, monkeypatch
             OsFiles().exists(tmp_path / "file")
 
 
+@pytest.mark.slow
 def test_product_calls_nothing_optional_except_through_this_module() -> None:
     optional = re.compile(
         rf"\bos\.({'|'.join(OPTIONAL)}|RWF_\w+|MFD_\w+|pidfd_open|copy_file_range|splice|eventfd|O_TMPFILE|O_DIRECT)\b"

@@ -28,6 +28,7 @@ def run(pytester, monkeypatch):
     return lambda: pytester.run(sys.executable, "-m", "pytest", "-p", "tests.scheduling", "--workers", "3", timeout=300)
 
 
+@pytest.mark.slow
 def test_each_test_is_reported_once_and_the_shared_cluster_has_one_worker(pytester, run) -> None:
     shared, alone = NOTING.format(mark="@pytest.mark.integration", fixture="six"), NOTING.format(mark="", fixture="")
     failing = "import warnings\ndef test_fails():\n print('its output')\n warnings.warn('careful')\n assert 1 == 2"

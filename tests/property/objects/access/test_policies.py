@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -77,6 +78,7 @@ def ask(rules: BucketRules, who: Principal, action: Action, key: str | None) -> 
     return Request(action=action, principal=who, context=context_of(NO_FACTS, who, rules.owner), bucket="data", key=key)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(["Version", "Id", "Statement"]), values, max_size=3) | values)
 def test_whatever_is_not_a_policy_is_refused_as_such(document: object) -> None:
     with suppress(InvalidArgument):

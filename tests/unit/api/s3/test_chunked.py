@@ -128,6 +128,7 @@ def test_few_chunks_are_read_at_once_however_much_came_before() -> None:
     assert caught.value.code == "s3.invalid_chunk_size"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [[1] * CHUNKS_AHEAD, [CHUNK_BYTES_MEAN] * 5_000, [1, 2 * CHUNK_BYTES_MEAN] * 2_000])
 def test_chunks_are_taken_when_they_are_few_or_large_in_the_mean(sizes: list[int]) -> None:
     decode(frame([b"x" * size for size in sizes]), 65_536)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import tracemalloc
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -55,6 +56,7 @@ def test_events_come_out_in_order_when_small_and_large_are_mixed(steps: list[int
     assert told(got) == told(sent)
 
 
+@pytest.mark.slow
 def test_memory_is_that_of_the_bytes_when_each_came_alone() -> None:
     count = 65_536
     tracemalloc.start()

@@ -253,6 +253,7 @@ async def test_reads_and_deletes_go_on_when_the_disk_is_full_at_any_step(tmp_pat
         await again.close()
 
 
+@pytest.mark.slow
 async def test_what_was_acknowledged_is_there_when_the_machine_stops_at_any_step(tmp_path: Path) -> None:
     for steps in range(24):
         async with rig(tmp_path / str(steps)) as (made, device):

@@ -164,6 +164,7 @@ async def test_a_full_device_takes_repairs_and_the_room_for_compaction_is_left_t
         await small.check()
 
 
+@pytest.mark.slow
 async def test_the_last_megabytes_are_used_when_a_whole_step_does_not_fit_any_more(tmp_path: Path) -> None:
     async with SmallDevice(tmp_path, 128 * MIB) as small:
         small.device._options = small.device._options.__class__(reserve_share=0.0)
@@ -173,6 +174,7 @@ async def test_the_last_megabytes_are_used_when_a_whole_step_does_not_fit_any_mo
         assert available < 2 * FRAGMENT_BYTES
 
 
+@pytest.mark.slow
 async def test_what_was_written_before_a_restart_is_given_back_after_it(tmp_path: Path) -> None:
     async with SmallDevice(tmp_path, 128 * MIB) as small:
         first = await small.fill(LARGEST)

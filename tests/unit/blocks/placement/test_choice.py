@@ -143,6 +143,7 @@ def test_a_policy_is_refused_when_it_cannot_be_kept(profile: str, shape: dict[st
     assert (allowed.profile.name, bool(allowed.shortfall)) == (profile, True)
 
 
+@pytest.mark.slow
 def test_auto_always_fits_whatever_the_cluster() -> None:
     for tier in Tier:
         for criticality in Criticality:

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 import dwd
 from dwd.features.alerting.engine import store
 from dwd.features.backup.core.control_kinds import RECORDS, TABLES
@@ -60,6 +62,7 @@ def paths_in(source: str, module: str) -> Iterator[str]:
             yield text_of(first, vars(importlib.import_module(module)))
 
 
+@pytest.mark.slow
 def test_every_kind_of_record_is_declared() -> None:
     found = {(module, kind) for module, kinds in INDIRECT.items() for kind in kinds}
     for file in ROOT.rglob("*.py"):

@@ -103,6 +103,7 @@ async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         yield made
 
 
+@pytest.mark.slow
 async def test_report_and_verdict_follow_from_proof_and_objectives(stage: Stage) -> None:
     async def run(**more: str) -> tuple[Result, Outcome]:
         report = await stage.report(await stage.node.start(KIND, scenario="full-restore", repo="vault", **more))

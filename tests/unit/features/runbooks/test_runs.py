@@ -83,6 +83,7 @@ async def test_steps_fail_when_their_time_is_over(harness: Harness) -> None:
     assert (run.state, run.outcome) == ("done", "steps: 2 failed")
 
 
+@pytest.mark.slow
 async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(harness: Harness, monkeypatch: Any) -> None:
     control, left, verdicts = harness.meta.control, 0, set()
 

@@ -22,6 +22,7 @@ async def slowly(job: RunningJob) -> None:
     await job.wait(25.0)
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 def test_job_ends_once_when_its_runner_dies_or_sleeps_past_its_lease_at_any_moment() -> None:
     scenario = Scenario(kinds=lambda _node: (Counting(each=1, meets=slowly),), kind="test.count", check=check)

@@ -274,6 +274,7 @@ def test_job_goes_to_another_node_when_only_its_runner_is_at_fault(code: str) ->
     tell(story, meets=meets)
 
 
+@pytest.mark.slow
 def test_jobs_are_spread_over_the_nodes_and_bounded_on_each() -> None:
     async def story(cluster: JobCluster, _first: JobId) -> None:
         most: dict[NodeId, int] = {}

@@ -94,6 +94,7 @@ async def test_outcome_is_judged_by_the_call_when_the_server_dies_in_it(world, h
         assert type(await waiting) is kind
 
 
+@pytest.mark.slow
 async def test_call_breaks_off_when_the_peer_falls_silent(world, handlers) -> None:
     """Neither refused nor closed: a stopped process, a cut cable. The deadline of the call is far away."""
     await world.serve(1, handlers.methods())

@@ -83,6 +83,7 @@ async def net(world: World) -> AsyncIterator[Net]:
         yield made
 
 
+@pytest.mark.slow
 async def test_calls_go_through_a_third_node_until_the_link_is_mended(
     net: Net, monkeypatch: pytest.MonkeyPatch
 ) -> None:

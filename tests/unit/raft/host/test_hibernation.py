@@ -54,6 +54,7 @@ async def cluster_at_rest(cluster: TestCluster) -> TestNode:
     return await cluster.leader()
 
 
+@pytest.mark.slow
 async def test_nothing_is_said_and_machines_close_when_a_group_rests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -157,6 +158,7 @@ async def test_a_leader_is_elected_when_the_resting_ones_replica_is_gone_and_its
         await until(lambda: any(node.host.leads(GROUP) for node in rest), "another leader")
 
 
+@pytest.mark.slow
 async def test_a_resting_replica_is_not_discarded_when_another_is_to_be_made(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

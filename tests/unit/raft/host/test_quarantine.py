@@ -73,6 +73,7 @@ async def test_install_resets_the_log_when_the_leader_compacted_past_it(tmp_path
         assert node.value("a") == "1"
 
 
+@pytest.mark.slow
 async def test_it_neither_serves_nor_stands_when_it_restarts_in_quarantine(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3) as cluster:
         node = await wrong_follower(cluster)

@@ -268,6 +268,7 @@ async def test_a_later_offer_is_taken_when_a_file_came_during_an_install(tmp_pat
         assert not file.exists()
 
 
+@pytest.mark.slow
 async def test_one_copy_is_enough_when_the_log_grows_while_it_is_sent(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3, options=SMALL_LOG) as cluster:
         behind = await left_behind(cluster)

@@ -165,6 +165,7 @@ async def test_commands_and_reads_work_when_nodes_speak_grpc(tmp_path: Path) -> 
             assert node.disk.values["a"] == "1"
 
 
+@pytest.mark.slow
 async def test_no_leader_changes_when_all_nodes_renew_their_certificates(tmp_path: Path) -> None:
     async with wired(tmp_path) as nodes:
         await put(nodes, "first")
@@ -196,6 +197,7 @@ async def test_no_leader_changes_when_all_nodes_renew_their_certificates(tmp_pat
         assert opened, "streams moved to connections with the new certificates"
 
 
+@pytest.mark.slow
 async def test_the_leader_is_given_up_before_its_silence_counts_when_its_streams_break(tmp_path: Path) -> None:
     async with wired(tmp_path, options=PATIENT) as nodes:
         stand(nodes[0].host)

@@ -50,6 +50,7 @@ async def test_leadership_is_handed_over_and_no_stamp_is_wrong_when_the_leaders_
         assert abs(newest_stamp_ms(new) - SystemClock().unix_ms()) < HOUR_MS
 
 
+@pytest.mark.slow
 async def test_nobody_with_a_wrong_clock_leads_when_the_leader_dies(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 5) as cluster:
         leader = await cluster.leader()

@@ -96,6 +96,7 @@ async def test_what_had_seen_the_winner_stands_even_when_it_arrives_after_the_ru
     assert {one.key for one in (await call(us, "ListConflicts", region="eu")).conflicts} == set(keys)
 
 
+@pytest.mark.slow
 async def test_ruling_is_retracted_when_the_loser_was_deleted_elsewhere(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

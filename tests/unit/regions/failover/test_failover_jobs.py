@@ -378,6 +378,7 @@ async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await world.eventually(reported)
 
 
+@pytest.mark.slow
 async def test_no_write_is_taken_once_the_failover_of_a_leasing_region_is_done(
     three: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

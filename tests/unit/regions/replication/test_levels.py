@@ -197,6 +197,7 @@ async def test_a_region_names_the_holders_when_it_is_none_of_them(world: World) 
     assert await us.get("k") == b"1"
 
 
+@pytest.mark.slow
 async def test_writes_are_refused_when_lag_is_too_long_or_unknown(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -63,6 +63,7 @@ async def test_the_smallest_quota_bounds_deleted_keys(eu: Site, us: Site, net: N
             await put(eu, "new")
 
 
+@pytest.mark.slow
 @in_two_regions
 async def test_deleted_keys_are_counted_and_bounded_until_the_pact_ends(eu: Site, us: Site, net: Nemesis) -> None:
     await put(eu, "earlier")

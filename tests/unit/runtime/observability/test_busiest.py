@@ -48,6 +48,7 @@ def gateway(monkeypatch: pytest.MonkeyPatch) -> Iterator[Gateway]:
     made.clear()
 
 
+@pytest.mark.slow
 def test_busiest_get_their_names_and_no_series_falls_when_100_000_buckets_are_used(gateway: Gateway) -> None:
     busy = [f"busy-{number}" for number in range(NAMED_MAX)]
     before: dict[str, float] = {}

@@ -76,6 +76,7 @@ assert "dwd.features.sql" not in sys.modules
     assert set(names_in_sources()) - set(known) == set()
 
 
+@pytest.mark.slow
 def test_each_declaration_has_a_meaning_a_unit_and_somebody_who_needs_it() -> None:
     faults = {
         one.name: lacking

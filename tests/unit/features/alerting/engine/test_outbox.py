@@ -154,6 +154,7 @@ async def test_channels_are_not_flooded_while_control_cannot_be_written(cluster:
     assert (chat.actions, pager.actions, (await cluster.stored()).deliveries) == (["trigger"], ["trigger"], {})
 
 
+@pytest.mark.slow
 @story
 async def test_pager_catches_up_by_itself_after_a_long_outage(cluster: AlertCluster) -> None:
     pager = cluster.receivers["pager"]

@@ -247,6 +247,7 @@ async def test_device_alarms_while_it_hangs_and_while_it_is_read_only(
         await alerts.resolves("DeviceReadOnly")
 
 
+@pytest.mark.slow
 @proves("DeviceFullSoon")
 async def test_day_is_named_while_a_device_fills_at_a_steady_pace(
     alerts: Bench, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

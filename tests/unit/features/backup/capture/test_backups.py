@@ -336,6 +336,7 @@ async def test_idle_archiver_writes_nothing(scene: Scene) -> None:
     assert (scene.files(""), [meta.position(shard) for shard in meta.shards()]) == before
 
 
+@pytest.mark.slow
 async def test_run_goes_on_from_its_cursor_when_it_is_broken_off_after_every_write(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -89,6 +89,7 @@ async def test_late_deletions_harm_nothing_when_a_run_needs_the_same_data(
     await keep.done("backup.verify", repo="r")
 
 
+@pytest.mark.slow
 async def test_a_prune_waits_for_a_run_and_heeds_a_hold_set_meanwhile(
     keep: Keep, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,6 +16,7 @@ from dwd.features.backup.maintenance import verify_job, watch
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
 
+@pytest.mark.slow
 async def test_damage_is_named_and_the_next_run_is_whole(keep: Keep) -> None:
     await keep.back_up("a")
     harms: list[tuple[str, Callable[[Path], None]]] = [("packs", flip), ("packs", Path.unlink), ("pages", flip)]

@@ -80,6 +80,7 @@ async def test_restore_goes_on_when_a_cut_comes_between_the_keys_of_a_batch(
     assert len(fresh.shelf.held) == len(BODIES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shards", [1, 2], ids=["split", "merge"])
 async def test_backup_holds_everything_when_its_shards_change_during_the_scan(
     site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, shards: int

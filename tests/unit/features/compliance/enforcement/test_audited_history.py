@@ -231,6 +231,7 @@ async def test_whole_violation_is_reported_when_an_edit_shortened_it(past: Past,
     assert (1100, 1200, VIOLATED) in await past.exceptions(since=1080)
 
 
+@pytest.mark.slow
 async def test_confirmations_are_rare_and_are_not_changes(past: Past) -> None:
     await past.run(None)
     count = len(past.clinic.trail.acts)

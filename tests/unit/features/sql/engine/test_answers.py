@@ -43,6 +43,7 @@ def refuse(constant: str) -> None:
     raise AssertionError(f"{constant} is not JSON")
 
 
+@pytest.mark.slow
 def test_json_is_exact_and_valid_when_values_are_at_their_edges(sql: Sql) -> None:
     line = sql.run("select " + ", ".join(JSON_EDGES)).data
     assert json.loads(line, parse_float=Decimal, parse_constant=refuse) == list(JSON_EDGES.values())

@@ -31,6 +31,7 @@ TRUE: dict[str, Value] = {
 }
 
 
+@pytest.mark.slow
 def test_text_is_compared_with_all_of_its_digits(sql: Sql) -> None:
     values = {str(number): value for number, value in enumerate(TRUE.values(), 1)}
     (row,) = sql.run(f"select {', '.join(TRUE)} from {ROW}", values).rows

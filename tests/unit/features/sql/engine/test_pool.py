@@ -69,6 +69,7 @@ def test_a_recursive_bomb_ends_at_the_time_limit_which_a_statement_can_only_shor
     assert code_of(sql, bomb, replace(PATIENT, seconds=0.1), timeout_seconds=1e6) == "sql.timeout"
 
 
+@pytest.mark.slow
 def test_a_result_is_refused_and_never_cut_when_it_has_too_many_rows(sql: Sql) -> None:
     limits = replace(PATIENT, rows=3000)
     assert sql.run("select * from range(3000)", limits=limits).summary.rows == 3000

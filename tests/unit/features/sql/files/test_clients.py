@@ -16,6 +16,7 @@ from tests.fakes.sql_worker import Sql
 FILES = {"b/t.csv": b"Id,Qty\n1,9\n2,n/a\n"}
 
 
+@pytest.mark.slow
 def test_the_port_keeps_the_case_of_columns(sql: Sql) -> None:
     text = "SELECT *, Id / 2 AS half, row_to_json(t)::text FROM 's3://b/t.csv' JOIN (SELECT 1 AS id) o USING (id)"
     result = sql.run(text, files=FILES, dialect=Dialect.POSTGRES)

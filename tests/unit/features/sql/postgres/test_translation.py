@@ -112,6 +112,7 @@ def ask(sql: Sql, text: str, *values: Value, **fields: Any) -> Result:
     return sql.run(text, parameters, files=FILES, catalogue=CATALOGUE, tables=MemoryTables({"objects": []}), **fields)
 
 
+@pytest.mark.slow
 def test_expressions_have_the_values_of_postgresql(sql: Sql) -> None:
     [(_, row)] = messages_in(ask(sql, f"select {', '.join(ANSWERS)} from t limit 1", encoding=Encoding.POSTGRES).data)
     assert dict(zip(ANSWERS, values_in(row), strict=True)) == {text: one.encode() for text, one in ANSWERS.items()}

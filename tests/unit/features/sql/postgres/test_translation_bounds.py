@@ -43,6 +43,7 @@ def test_bound_text_grows_linearly(query: Callable[[int], str]) -> None:
     assert large < 5 * small
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "form",
     [
