@@ -38,7 +38,7 @@ class Transfers:
         return set(self._client.ask(self._client.remotes.ListRemoteBuckets, request).buckets)
 
     def mirrored(self) -> set[str]:
-        return {job.arguments["here"] for job in self._jobs(MIRROR)}
+        return {job.arguments["here"] for job in self._jobs(MIRROR) if job.arguments["remote"] in self._aliases}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
         """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room.
@@ -96,13 +96,14 @@ class Transfers:
         return start_job(self._client, self._sink, kind, arguments)
 
     def _jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
+        """Yields the jobs of migrations through any remote: one that is missed would go on replacing objects."""
         client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
         while True:
             page = client.ask(client.jobs.ListJobs, request)
             for job in page.jobs:
                 said = job.arguments
                 named = said.get("there"), said.get("versions"), said.get("prefix", "")
-                if said.get("remote") in self._aliases and named == (said.get("here"), "yes", ""):
+                if named == (said.get("here"), "yes", ""):
                     yield job
             if not (page.more and page.jobs):
                 return

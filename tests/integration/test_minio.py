@@ -424,3 +424,5 @@ def test_mirror_from_a_former_address_is_noticed_and_replaced(sides: Sides) -> N
     sides.migrate(*chosen, f"--moved-from={address}").good()
     (mirror,) = sides.node.dwctl("bucket", "mirrors").good().json["mirrors"]
     assert mirror["source"] == "s3://empty on minio"
+    sides.migrate(*chosen, "--remote=second", "--finish").good()
+    assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []

@@ -139,7 +139,7 @@ async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
     has_moved = (tally.copied, tally.deleted) != (before.copied, before.deleted)
-    if must_settle and (has_moved or tally.changed > tally.trouble_count):
+    if must_settle and (has_moved or tally.changed > tally.trouble_count - tally.kept):
         message = f"the source is still being written to: {counted(tally.changed, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
     _conclude(job, target, tally, sweep.noun)

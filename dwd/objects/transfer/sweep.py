@@ -28,13 +28,12 @@ from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
-from dwd.objects.transfer.core.progress import FailedObject, OpenUpload, SweepProgress, encode
+from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
 from dwd.objects.transfer.lookup import first_page, matches
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 OBJECTS_AT_ONCE = 8
-KEPT_NEWER = "the target object is newer and was kept"
 TRIES = 3
 """Of one object, before it is left to the next sweep."""
 TROUBLES_MAX = 10_000

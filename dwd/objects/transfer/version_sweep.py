@@ -29,12 +29,12 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import is_newer
-from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, encode
+from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
 from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_source, plan_key
 from dwd.objects.transfer.histories import histories, history, next_keys
 from dwd.objects.transfer.own_bucket import remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, own_id
-from dwd.objects.transfer.sweep import KEPT_NEWER, OBJECTS_AT_ONCE, Sweep, empty_source
+from dwd.objects.transfer.sweep import OBJECTS_AT_ONCE, Sweep, empty_source
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
@@ -52,7 +52,7 @@ class VersionOptions:
     verifies: bool = False
     """Compares tags and locks, with a request for each version. With `deletes`, a client's own version is a failure."""
     in_use: bool = False
-    """Clients write to the target, so their objects and tags are never replaced. Each that differs is a failure."""
+    """Clients write to the target, so their objects and tags are never replaced or hidden: that is a failure."""
 
 
 class VersionSweep(Sweep):
@@ -95,7 +95,8 @@ class VersionSweep(Sweep):
         kept = [one for one in planned if self._must_keep(one, is_versioned=is_versioned)]
         self._troubles += [FailedObject(key=one.source.key, why=KEPT_NEWER) for one in kept]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, kept))
-        clashing = [one for one in planned if self._options.in_use and _is_own(one.there) and id(one) not in skipped]
+        others = (one for one in planned if not one.is_copied and id(one) not in skipped)
+        clashing = [one for one in others if self._clashes(one, there[one.source.key], is_versioned=is_versioned)]
         self._troubles += [FailedObject(key=one.source.key, why=WRITTEN_TWICE) for one in clashing]
         skipped |= set(map(id, clashing))
         due = [one for one in planned if not one.is_copied and id(one) not in skipped]
@@ -129,11 +130,19 @@ class VersionSweep(Sweep):
         return fits
 
     def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
-        """Returns whether a client's null version is in the way, and may not be replaced."""
+        """Returns whether a client's null version is in the way, is the later one, and may not be replaced."""
         if (row := copy.there) is None or not _is_own(row):
             return False
         is_later = is_newer(remote_object(object_info(row)), _as_object(copy.source))
-        return is_versioned or (is_later and not self._replaces_newer)
+        return is_later and (is_versioned or self._options.in_use or not self._replaces_newer)
+
+    def _clashes(self, copy: VersionCopy, rows: Sequence[ObjectRow], *, is_versioned: bool) -> bool:
+        """Returns whether the copy would replace or hide what a client has written, and must not."""
+        if _is_own(copy.there):
+            return is_versioned or self._options.in_use
+        if not (self._options.in_use and rows):
+            return False
+        return _is_own(rows[0]) and copy.origin.stamp > rows[0].modified
 
     async def _each(
         self, copies: Sequence[VersionCopy], act: Callable[[VersionCopy], Awaitable[bool]]

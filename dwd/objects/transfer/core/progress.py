@@ -17,6 +17,7 @@ TROUBLES_MAX = 10
 WHY_CHARACTERS_MAX = 160
 UPLOADS_BYTES_MAX = CURSOR_BYTES_MAX // 4
 TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
+KEPT_NEWER = "the target object is newer and was kept"
 
 
 @frozen
@@ -82,9 +83,10 @@ class SweepProgress:
         )
 
     def with_troubles(self, found: Iterable[FailedObject]) -> SweepProgress:
-        """Returns a copy with these failures added."""
+        """Returns a copy with these added. Failures are named before objects that were only kept."""
         more = tuple(replace(one, why=one.why[:WHY_CHARACTERS_MAX]) for one in found)
-        named = _fitting((*self.troubles, *more)[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
+        ordered = sorted((*self.troubles, *more), key=lambda one: one.why == KEPT_NEWER)
+        named = _fitting(tuple(ordered[:TROUBLES_MAX]), TROUBLES_BYTES_MAX)
         return replace(self, troubles=named, trouble_count=self.trouble_count + len(more))
 
     def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:

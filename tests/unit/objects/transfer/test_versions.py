@@ -23,8 +23,9 @@ from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer import histories
 from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.core.version_plan import VersionCopy, plan_key
-from dwd.objects.transfer.import_job import ImportKind
+from dwd.objects.transfer.import_job import SWEEPS_MAX, ImportKind, prove
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.version_sweep import VersionSweep
 from dwd.runtime.clock import SystemRng
@@ -177,6 +178,48 @@ async def test_target_in_use_keeps_its_objects_and_tags_and_names_them(site: Sit
     with pytest.raises(Conflict, match="1 version differs: 'k': it was written here, and later in the source"):
         await site.run("here", there="there", in_use="yes")
     assert (await site.s3.call("get_object", Bucket="here", Key="k"))["Body"].read() == b"here"
+
+
+@pytest.mark.parametrize("late", ["put_object", "delete_object"])
+async def test_late_version_or_marker_does_not_hide_a_write_in_a_target_in_use(site: Site, late: str) -> None:
+    earlier = await site.foreign("k", b"earlier", LONG_AGO_MS)
+    await site.s3.call("put_object", Bucket="new", Key="k", Body=b"ours")
+    await site.s3.call(late, Bucket="old", Key="k")
+    with pytest.raises(Conflict, match="1 version differs: 'k': it was written here, and later in the source"):
+        await site.run(in_use="yes")
+    assert (await site.s3.call("get_object", Bucket="new", Key="k"))["Body"].read() == b"ours"
+    assert (await site.s3.call("get_object", Bucket="new", Key="k", VersionId=earlier))["Body"].read() == b"earlier"
+
+
+@pytest.mark.parametrize("flags", [{}, {"in_use": "yes"}])
+async def test_later_null_version_of_the_source_is_named_before_ten_that_were_kept(site: Site, flags) -> None:
+    for bucket in ("here", "there"):
+        await site.s3.call("create_bucket", Bucket=bucket)
+    await site.s3.call("put_bucket_versioning", Bucket="here", VersioningConfiguration={"Status": "Suspended"})
+    for bucket, keys in (("there", "abcdefghij"), ("here", "abcdefghijz"), ("there", "z")):
+        for key in keys:
+            await site.s3.call("put_object", Bucket=bucket, Key=key, Body=bucket.encode())
+    with pytest.raises(Conflict, match="1 version differs: 'z': it was written here, and later in the source; 'a'"):
+        await site.run("here", there="there", **flags)
+    assert (await site.s3.call("get_object", Bucket="here", Key="z"))["Body"].read() == b"here"
+
+
+async def test_kept_object_does_not_hide_that_the_source_changes() -> None:
+    async def run() -> SweepProgress:
+        return SweepProgress(sweeps=SWEEPS_MAX, changed=1, kept=1, trouble_count=1)
+
+    sweep: Any = SimpleNamespace(tally=SweepProgress(), run=run, noun="version")
+    with pytest.raises(Conflict, match="still being written to"):
+        await prove(SimpleNamespace(conclude=print), sweep, "new", must_settle=True)
+
+
+async def test_import_into_a_target_in_use_restores_a_legal_hold(site: Site) -> None:
+    held = await site.s3.call("put_object", Bucket="old", Key="k", Body=b"x", ObjectLockLegalHoldStatus="ON")
+    named = {"Bucket": "new", "Key": "k", "VersionId": held["VersionId"]}
+    await site.run()
+    await site.s3.call("put_object_legal_hold", **named, LegalHold={"Status": "OFF"})
+    await site.run(in_use="yes")
+    assert (await site.s3.call("get_object_legal_hold", **named))["LegalHold"] == {"Status": "ON"}
 
 
 @pytest.mark.parametrize("flag", ["delete", "in_use"])
