@@ -123,6 +123,17 @@ groups:
       description: The daemon is not getting enough CPU time for its load. All requests on this node are delayed. Late heartbeats can trigger elections.
       command: dwctl top --filter {{ $labels.node }}
       runbook: docs/how-to/troubleshooting.md#find-what-is-slow
+  - alert: ChildProcessSlow
+    expr: max by (cluster, node) (dwd_process_children_lag_seconds) > 0.5
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: A gateway worker or device process on {{ $labels.node }} is slow
+      description: The process is not getting enough CPU time for its load. Requests that use it are delayed.
+      command: dwctl top --filter {{ $labels.node }}
+      runbook: docs/how-to/serve-s3.md#use-more-cores
   - alert: GatewayWorkersDying
     expr: sum by (cluster, node) (((dwd_gateway_workers_replaced_total unless dwd_gateway_workers_replaced_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_gateway_workers_replaced_total[15m])) >= 3
     for: 1m

@@ -39,7 +39,7 @@ pytestmark = pytest.mark.campaign
 BODY = os.urandom(1_200_000)
 """Too large to share a block with others."""
 FIRING_SECONDS_MAX = 30
-QUIET = {"EventLoopSlow", "DeviceFilling"}
+QUIET = {"EventLoopSlow", "ChildProcessSlow", "DeviceFilling"}
 """These may be pending on a healthy cluster: the machine may be busy or nearly full."""
 LOOPBACK = ("--allow-network", "127.0.0.0/8")
 _keys = count()
@@ -409,8 +409,8 @@ def test_outbox_raises_an_alert_before_it_loses_events(alerts: AlertWatch) -> No
 
 
 @on(1, DWD_BLOCKS_DEVICE_PROCESSES="true")
-@proves("DeviceProcessesDying")
-def test_killed_device_processes_raise_an_alert(alerts: AlertWatch) -> None:
+@proves("ChildProcessSlow", "DeviceProcessesDying")
+def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) -> None:
     lock = Path(alerts.do("device", "list").json["devices"][0]["path"]) / "lock"
 
     def kill() -> None:
@@ -418,6 +418,13 @@ def test_killed_device_processes_raise_an_alert(alerts: AlertWatch) -> None:
             with suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
 
+    def starve() -> None:
+        os.kill(process := lock_holder(lock), signal.SIGSTOP)
+        stall(2.5)
+        os.kill(process, signal.SIGCONT)
+
+    alerts.fires("ChildProcessSlow", starve, node="n1")
+    alerts.resolve("ChildProcessSlow")
     alerts.tune("DeviceProcessesDying", 1)
     alerts.fires("DeviceProcessesDying", kill, node="n1")
     alerts.resolve("DeviceProcessesDying")

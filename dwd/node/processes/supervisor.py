@@ -6,6 +6,7 @@ Timeouts count the daemon's own waits and not clock time, so pausing the daemon 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
 
@@ -38,6 +39,13 @@ _REPLACED = metrics.counter(
     "dwd.gateway.workers.replaced",
     "Gateway workers that exited or were terminated",
     "{process}",
+    needed_by=Audience.ON_CALL,
+)
+_ = metrics.gauge(
+    "dwd.process.children.lag",
+    "Heartbeat delay of the slowest gateway worker or device process: the median of its last five",
+    "s",
+    lambda: max((one.lag_seconds for one in list(_supervised)), default=0.0),
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
@@ -81,6 +89,9 @@ class WorkerProcess:
         """When and why a process last ended without being asked."""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
+        self._delays = deque([0.0] * 5, maxlen=5)
+        self.lag_seconds = 0.0
+        """The median delay of the last heartbeats, which a single pause does not raise."""
         self.on_crash: Callable[[int], None] = lambda _: None
         """Is called with the number of a worker that has served and then exits without being drained."""
 
@@ -165,10 +176,12 @@ class WorkerProcess:
         """Returns a reason unless the worker answers."""
         starting = self.state is GatewayWorkerState.STARTING
         patience = START_SECONDS if starting else self._limits.worker_silence_seconds
-        heartbeat = self._tasks.spawn(child.heartbeat(), name="pulse")
+        sent, heartbeat = self._clock.monotonic(), self._tasks.spawn(child.heartbeat(), name="pulse")
         for waited in range(1, patience + 1):
             _ = await asyncio.wait({heartbeat}, timeout=HEARTBEAT_SECONDS)
             if heartbeat.done():
+                self._delays.append(0.0 if starting else self._clock.monotonic() - sent)
+                self.lag_seconds = sorted(self._delays)[2]
                 return await child.fate() if heartbeat.exception() else ""
             if self._stopping.is_set() and (starting or waited >= SILENT_AT_STOP_SECONDS):
                 break

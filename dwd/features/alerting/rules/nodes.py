@@ -11,6 +11,7 @@ _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
 _IN_SERVICE = Threshold(flag("dwd.cluster.member.maintenance", MEMBER, of_leader=True), Is.BELOW, 1)
 _LOOP_LAG = Query(metric="dwd.runtime.loop.lag", read=Read.QUANTILE, window_seconds=5 * MINUTE, by=(NODE,))
 _OF_THE_NODE = (
+    "ChildProcessSlow",
     "ClockOff",
     "DeviceErrors",
     "DeviceFailed",
@@ -223,6 +224,22 @@ RULES = (
         command="dwctl top --filter {node}",
         mitigation="Spread clients across all nodes, or add gateway workers to the node.",
         runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+    ),
+    Rule(
+        name="ChildProcessSlow",
+        condition=Threshold(
+            level("dwd.process.children.lag", NODE, unit=Unit.SECONDS), Is.ABOVE, 0.5, "Its heartbeats take {value}"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=10 * MINUTE,
+        clear_seconds=5 * MINUTE,
+        summary="A gateway worker or device process on {node} is slow",
+        meaning="The process is not getting enough CPU time for its load.",
+        impact="Requests that use it are delayed.",
+        diagnosis="Check whether it is saturating its core, or another process is using the machine's CPU.",
+        command="dwctl top --filter {node}",
+        mitigation="Spread clients across all nodes, or add gateway workers or devices to the node.",
+        runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
     Rule(
         name="GatewayWorkersDying",
