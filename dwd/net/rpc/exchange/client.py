@@ -61,6 +61,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._sweep_at = NEVER
         self._watch = StallWatch(stall_seconds, self.end)
         self._silent_looks = 0
+        self.has_answered = False
 
     @property
     def ended(self) -> bool:
@@ -154,7 +155,7 @@ class RpcClient(Generic[Q, A, T, Message]):
             self.end(reason)
 
     def _deliver(self, message: Message) -> None:
-        core, heard, self._silent_looks = self._core, self._heard, 0
+        core, heard, self._silent_looks, self.has_answered = self._core, self._heard, 0, True
         for correlation, answer, size in self._codec.split(message):
             asked = core.answered(correlation, size)
             if heard is not None:

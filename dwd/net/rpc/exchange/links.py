@@ -18,6 +18,8 @@ from dwd.runtime.tasks import Tasks
 LOOK_SECONDS = 0.25
 SILENT_LOOKS = 3
 """A node that owes answers and sends nothing for half a second is suspected."""
+FIRST_LOOKS = 9
+"""The first stream gets two seconds to open. A node opens many at once, and testing their routes would slow them."""
 
 AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 
@@ -30,6 +32,7 @@ class Links(Generic[AskerT]):
     ) -> None:
         self._channels, self._lane, self._tasks, self._make = channels, lane, tasks, make
         self._links: dict[tuple[NodeId, int], tuple[AskerT, grpc.aio.Channel]] = {}
+        self._reopened: set[NodeId] = set()
         self._looking: asyncio.TimerHandle | None = None
 
     def to(self, node: NodeId, number: int = 0) -> AskerT:
@@ -46,6 +49,7 @@ class Links(Generic[AskerT]):
             if link[0].ended and link[1] is channel:
                 self._channels.suspect(node)
             link[0].retire()
+            self._reopened.add(node)
         asker = self._make(node, channel)
         self._links[node, number] = asker, channel
         _ = self._tasks.spawn(asker.run(self._tasks), name=f"stream {node:016x}")
@@ -65,9 +69,10 @@ class Links(Generic[AskerT]):
 
     def _look(self) -> None:
         """Runs while requests wait."""
-        looks = [(node, asker.look()) for node, asker in self.known()]
-        for node, silent in looks:
-            if silent >= SILENT_LOOKS:
+        waits = False
+        for node, asker in self.known():
+            silent = asker.look()
+            waits |= silent > 0
+            if silent >= (SILENT_LOOKS if asker.has_answered or node in self._reopened else FIRST_LOOKS):
                 self._channels.suspect(node)
-        waits = any(silent for _, silent in looks)
         self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look) if waits else None
