@@ -15,7 +15,6 @@ from __future__ import annotations
 import ctypes
 import sys
 from collections.abc import Mapping, Sequence
-from ctypes.util import find_library
 from functools import lru_cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -116,12 +115,10 @@ def fragment_math() -> FragmentMath:
 
 
 def _candidates() -> list[str]:
+    """Leaves the system's library to the dynamic loader: `ctypes.util.find_library` would run the C compiler."""
     spec = find_spec("pyeclib")
-    found = (
-        [str(p) for p in Path(spec.origin).parent.parent.glob("pyeclib.libs/libisal*")] if spec and spec.origin else []
-    )
-    system = find_library("isal")
-    return found + ([system] if system else [])
+    bundled = Path(spec.origin).parent.parent.glob("pyeclib.libs/libisal*") if spec and spec.origin else ()
+    return [*map(str, bundled), "libisal.so.2"]
 
 
 def _pointer(source: Buffer) -> tuple[int, object]:
