@@ -156,6 +156,8 @@ def real(nodes: int, seconds: float) -> Iterator[Cell]:
         try:
             daemons.make_bucket("bench")
             daemons.load("bench", "put", OBJECT_BYTES, concurrency=REAL_CLIENTS, seconds=600, count=REAL_STORED)
+            first = {"bucket": "bench", "prefix": "first", "verb": "put", "size": OBJECT_BYTES, "stored": 0}
+            daemons.ask(spread=True, concurrency=2, seconds=600, count=REAL_STORED, **first)  # opens all connections
             for verb, prefix in (("put", "more"), ("get", str(OBJECT_BYTES))):
                 before = daemons.cpu_seconds()
                 what = {"bucket": "bench", "prefix": prefix, "verb": verb, "size": OBJECT_BYTES, "stored": REAL_STORED}

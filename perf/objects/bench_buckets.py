@@ -108,7 +108,7 @@ def lifecycle(keys: int, quiet_seconds: float) -> Iterator[Figure]:
         s3.put_object(Bucket=BUCKET, Key="first", Body=b"-", Tagging="due=no")
         s3.put_object(Bucket=BUCKET, Key="last", Body=b"-", Tagging="due=yes")
         dwctl(folder, "dev", "stop", "n1", "--dir", str(folder))
-        database = max(folder.glob("n1/data/groups/*/gen-*/state.db"))  # the shard comes behind control
+        database = max(folder.glob("n1/data/groups/group-0000000000000001/gen-*/state.db"))  # the only shard
         multiply(database, keys)
         with closing(apsw.Connection(str(database))) as connection:
             connection.execute("DELETE FROM state_hash")  # the daemon makes it anew from the rows
