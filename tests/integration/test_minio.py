@@ -15,7 +15,7 @@ from typing import Any
 from urllib.request import urlopen
 
 import pytest
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, ConnectionClosedError
 
 from dwctl.dev.layout import free_ports
 from dwd.base.units import MIB
@@ -113,7 +113,14 @@ class Sides:
         """Returns clients of MinIO and of dwd: their administrators', or those of one key."""
         own = {"access_key": key, "secret_key": f"s3cr3t-{key.replace('lister', 'changed')}"} if key else {}
         old, new = self.minio.s3 | own, self.node.s3_settings() | own
-        return client_at(old, old["endpoint"]), client_at(new, f"http://{self.node.s3}")
+        theirs = client_at(old, old["endpoint"])
+        theirs.meta.events.register("needs-retry.s3", again_if_reset)
+        return theirs, client_at(new, f"http://{self.node.s3}")
+
+
+def again_if_reset(attempts: int, caught_exception: Exception | None, **_: object) -> int | None:
+    """MinIO can reset a connection that is being reused. Requests to dwd are never repeated."""
+    return 0 if isinstance(caught_exception, ConnectionClosedError) and attempts < 3 else None
 
 
 @pytest.fixture(scope="module")
