@@ -9,8 +9,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from contextlib import suppress
-from functools import partial
 from typing import Protocol
 
 from dwd.base.errors import DwError, Unavailable

@@ -90,7 +90,7 @@ class WorkerProcess:
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self._delays = deque([0.0] * 5, maxlen=5)
-        self.lag_seconds = 0.0
+        self.lag_seconds: float = 0.0
         """The median delay of the last heartbeats, which a single pause does not raise."""
         self.on_crash: Callable[[int], None] = lambda _: None
         """Is called with the number of a worker that has served and then exits without being drained."""
