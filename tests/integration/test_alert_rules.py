@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 import pytest
@@ -418,12 +419,21 @@ def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) 
             with suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
 
-    def starve() -> None:
-        os.kill(process := lock_holder(lock), signal.SIGSTOP)
-        stall(2.5)
-        os.kill(process, signal.SIGCONT)
+    def starve(process: int) -> None:
+        """It runs for less than the pause between two heartbeats, so each of them has to wait."""
+        while not has_fired.wait(0.4):
+            os.kill(process, signal.SIGSTOP)
+            has_fired.wait(2.5)
+            os.kill(process, signal.SIGCONT)
 
-    alerts.fires("ChildProcessSlow", starve, node="n1")
+    has_fired = Event()
+    with ThreadPoolExecutor(1) as pool:
+        starving = pool.submit(starve, lock_holder(lock))
+        try:
+            alerts.fires("ChildProcessSlow", node="n1")
+        finally:
+            has_fired.set()
+    starving.result()
     alerts.resolve("ChildProcessSlow")
     alerts.tune("DeviceProcessesDying", 1)
     alerts.fires("DeviceProcessesDying", kill, node="n1")
