@@ -20,7 +20,7 @@ from tests.compat import contents
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 from tests.integration.clients import SIZES, client_at, content, verify
-from tests.integration.harness import Cluster, until
+from tests.integration.harness import Cluster, Ran, until
 from tests.integration.upgrading import require_tag
 
 pytestmark = pytest.mark.integration
@@ -119,10 +119,20 @@ def running(regions: list[Region], *, expired: bool = False) -> Iterator[None]:
         for region, daemon in zip(regions, daemons, strict=True):
             region.wait_ready(daemon)
             if expired:
-                region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator)).good()
+                issue_operator(region)
         yield
         assert [daemon.end() for daemon in daemons] == [0] * len(daemons)
     assert [line for region in regions for line in region.errors() if SHORT_CERTIFICATE not in line] == []
+
+
+def issue_operator(region: Region) -> None:
+    """A node on the data of 0.1.0 is ready a moment before it activates the version that has operators."""
+
+    def attempt() -> Ran | None:
+        ran = region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator))
+        return None if "meta.version_needed" in ran.err else ran
+
+    until("the version is active", attempt).good()
 
 
 def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -> None:
