@@ -133,14 +133,13 @@ class ImportKind:
 
 async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
     """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
-    before, tally = sweep.tally, await sweep.run()
+    tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
-        sweep.tally = before = tally.next_sweep()
+        sweep.tally = tally.next_sweep()
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
-    has_moved = (tally.copied, tally.deleted) != (before.copied, before.deleted)
-    if must_settle and (has_moved or tally.changed > tally.trouble_count - tally.kept):
-        message = f"the source is still being written to: {counted(tally.changed, sweep.noun)} changed in the last pass"
+    if must_settle and tally.applied:
+        message = f"the source is still being written to: {counted(tally.applied, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
     _conclude(job, target, tally, sweep.noun)
 
@@ -148,8 +147,7 @@ async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool
 def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
     """Raises Conflict when something is missing."""
     named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
-    failed = tally.trouble_count - tally.kept
-    if failed:
+    if failed := tally.failed:
         differ = counted(failed, "version differs", "versions differ", commas=True)
         told = differ if noun == "version" else f"{failed:,} of {tally.objects:,} {noun}s were not copied"
         raise Conflict(

@@ -102,7 +102,7 @@ class Sweep:
         await self._copier.give_up()
 
     def _require_few_troubles(self) -> None:
-        if self.tally.trouble_count - self.tally.kept > TROUBLES_MAX:
+        if self.tally.failed > TROUBLES_MAX:
             first = self.tally.troubles[0]
             told = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
             raise DwError("transfer.too_many_troubles", told)

@@ -102,6 +102,7 @@ class VersionSweep(Sweep):
         due = [one for one in planned if not one.is_copied and id(one) not in skipped]
         self._page_bytes = sum(one.source.size for one in planned)
         self._passed = self._page_bytes - sum(one.source.size for one in due)
+        earlier = len(self._troubles)
         copied = await self._each([one for one in due if id(one) in latest], self._copy_version)
         blocked = {one.source.key for one in due if id(one) in latest} - {one.source.key for one in copied}
         older = [one for one in due if id(one) not in latest and one.source.key not in blocked]
@@ -109,11 +110,12 @@ class VersionSweep(Sweep):
         skipped_too = (one.source for one in due if id(one) not in latest and one.source.key in failed)
         self._troubles += [FailedObject(key=v.key, why=f"version {v.version}: the latest failed") for v in skipped_too]
         copied += await self._each(older, self._copy_version)
+        not_copied = len(self._troubles) - earlier
         compared = [one for one in planned if self._options.verifies and one.is_copied]
         edited = await self._each([one for one in compared if not one.source.marker], self._update_metadata)
         self._told = tuple(self._uploads.values())
         self.tally = replace(
-            self._with_troubles().with_uploads(self._told),
+            self._with_troubles(counted=len(kept) + not_copied).with_uploads(self._told),
             after=next(reversed(page)),
             objects=self.tally.objects + sum(map(len, page.values())),
             bytes=self.tally.bytes + self._page_bytes,
@@ -228,9 +230,10 @@ class VersionSweep(Sweep):
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
-    def _with_troubles(self) -> SweepProgress:
+    def _with_troubles(self, *, counted: int = 0) -> SweepProgress:
+        """`counted` of them are among the kept or the changed versions."""
         troubles, self._troubles = self._troubles, []
-        return self.tally.with_troubles(troubles)
+        return replace(self.tally.with_troubles(troubles), refused=self.tally.refused + len(troubles) - counted)
 
 
 def _is_own(row: ObjectRow | None) -> bool:

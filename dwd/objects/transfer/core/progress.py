@@ -65,8 +65,19 @@ class SweepProgress:
     copied_bytes: int = 0
     deleted: int = 0
     trouble_count: int = 0
+    refused: int = 0
+    """How many failures are not among `changed`, because no copy was attempted. Only an import of versions has any."""
     troubles: tuple[FailedObject, ...] = ()
     uploads: tuple[OpenUpload, ...] = ()
+
+    @property
+    def failed(self) -> int:
+        return self.trouble_count - self.kept
+
+    @property
+    def applied(self) -> int:
+        """The number of changes in the source that this sweep has followed."""
+        return self.changed - (self.failed - self.refused)
 
     def next_sweep(self) -> SweepProgress:
         """Returns the start of the next sweep, keeping the totals."""
@@ -79,6 +90,7 @@ class SweepProgress:
             changed=0,
             kept=0,
             trouble_count=0,
+            refused=0,
             troubles=(),
         )
 
@@ -106,8 +118,9 @@ def _fitting(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
 
 
 def encode(tally: SweepProgress) -> bytes:
-    """Leaves empty versions out, which release 1.1 could not read."""
-    return _text(asdict(tally, dict_factory=lambda pairs: dict(one for one in pairs if one != ("version", ""))))
+    """Leaves out the fields that release 1.1 could not read, unless they are in use."""
+    unused = (("version", ""), ("refused", 0))
+    return _text(asdict(tally, dict_factory=lambda pairs: dict(one for one in pairs if one not in unused)))
 
 
 def decode(encoded: bytes) -> SweepProgress:

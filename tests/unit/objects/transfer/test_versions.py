@@ -213,6 +213,24 @@ async def test_kept_object_does_not_hide_that_the_source_changes() -> None:
         await prove(SimpleNamespace(conclude=print), sweep, "new", must_settle=True)
 
 
+async def test_write_in_the_target_does_not_hide_that_tags_change_in_the_source(site: Site, monkeypatch) -> None:
+    await site.s3.call("put_object", Bucket="old", Key="k", Body=b"x")
+    await site.s3.call("put_object", Bucket="new", Key="own", Body=b"x")
+    run = VersionSweep.run
+
+    async def after_a_change(sweep: VersionSweep) -> Any:
+        tags = {"TagSet": [{"Key": "pass", "Value": str(uuid4())}]}
+        await site.s3.call("put_object_tagging", Bucket="old", Key="k", Tagging=tags)
+        return await run(sweep)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(VersionSweep, "run", after_a_change)
+        with pytest.raises(Conflict, match="still being written to: 1 version changed"):
+            await site.run(delete="yes")
+    with pytest.raises(Conflict, match="1 version differs: 'own'"):
+        await site.run(delete="yes")
+
+
 async def test_import_into_a_target_in_use_restores_a_legal_hold(site: Site) -> None:
     held = await site.s3.call("put_object", Bucket="old", Key="k", Body=b"x", ObjectLockLegalHoldStatus="ON")
     named = {"Bucket": "new", "Key": "k", "VersionId": held["VersionId"]}
