@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.rules import form, length
@@ -14,7 +13,6 @@ from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, edit_of
 from dwd.meta.core.control.iam.table import not_found
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.policy_errors import FIELD
 from dwd.runtime.turns import in_turns
 
 _NAME = declare(
@@ -75,9 +73,5 @@ def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) 
 
 async def checked_policy(document: str) -> str:
     """Returns the document without the space around it. Raises InvalidArgument access.malformed_policy."""
-    try:
-        _ = await in_turns(read_policy(document.strip().encode(), None))
-    except InvalidArgument as error:
-        error.hint = error.hint.replace(FIELD, "a policy").replace("Principal, Action", "Action")
-        raise
+    _ = await in_turns(read_policy(document.strip().encode(), None))
     return document.strip()

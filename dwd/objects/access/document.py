@@ -20,7 +20,7 @@ from dwd.objects.access.conditions import Condition, read_condition
 from dwd.objects.access.keys import goes_with
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
-from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed
+from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed, reword_for_identity
 from dwd.objects.access.principals import EVERYONE, read_principals
 from dwd.objects.access.texts import match_of
 
@@ -67,6 +67,15 @@ def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
 
     Without a bucket it is an identity policy, which names no principal and may name any bucket.
     """
+    try:
+        return (yield from _read_policy(data, bucket))
+    except InvalidArgument as error:
+        if bucket is None:
+            reword_for_identity(error)
+        raise
+
+
+def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
     require_size(len(data))
     fields = _parse(data)
     _refuse_unknown(fields, _FIELDS)

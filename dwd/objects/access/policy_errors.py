@@ -35,3 +35,13 @@ class PolicyRule(Enum):
 def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | int) -> InvalidArgument:
     refusal = Refusal(code="access.malformed_policy", message=message, hint=hint, facts=facts)
     return refused(FIELD, rule.name.lower(), rule.value, refusal)
+
+
+def reword_for_identity(error: InvalidArgument) -> None:
+    """Changes an error of `malformed` to speak of an identity policy, which has no bucket and no principal."""
+
+    def reworded(text: object) -> str:
+        return str(text).replace(FIELD, "a policy").replace("Principal, Action", "Action")
+
+    error.hint = reworded(error.hint)
+    error.fields |= {"field": "policy", "allowed": reworded(error.fields.get("allowed", ""))}

@@ -91,3 +91,11 @@ def test_refusal_names_the_declared_rule_when_a_policy_breaks_it(rule: str, docu
         field.check(document.decode())
     told = caught.value.fields
     assert (told["field"], told["rule"], told["allowed"]) == (field.name, rule, dict(field.accepts)[rule])
+
+
+def test_refusal_of_an_identity_policy_speaks_of_no_bucket_policy() -> None:
+    with pytest.raises(InvalidArgument) as caught:
+        finish(read_policy(b'{"Statement": []}', None))
+    told = caught.value.fields
+    assert (told["field"], caught.value.hint) == ("policy", f"a policy accepts {told['allowed']}")
+    assert "Principal" not in caught.value.hint
