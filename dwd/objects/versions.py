@@ -74,9 +74,17 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
 
 
 async def delete_version(
-    context: Context, caller: Caller, bucket: str, key: str, version: str, *, bypass: bool = False, deadline: float
+    context: Context,
+    caller: Caller,
+    bucket: str,
+    key: str,
+    version: str,
+    *,
+    bypass: bool = False,
+    expected_stamp: int = 0,
+    deadline: float,
 ) -> Deletion:
-    """Raises PermissionDenied objects.locked, and as `require_deletable` does."""
+    """Raises PermissionDenied objects.locked, Conflict meta.object_changed, and as `require_deletable` does."""
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(Action.DELETE_OBJECT, key, version=version)
     if bypass:
@@ -109,7 +117,9 @@ async def delete_version(
             raise changing(bucket)
         if found is not None:
             require_deletable(keeping, found, context.clock.unix_ms())
-        return DeleteVersion(bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass)
+        return DeleteVersion(
+            bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass, expected_stamp=expected_stamp
+        )
 
     receipt = await propose(context, at.row, command, deadline=deadline)
     await end_write(majority, name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.strong_buckets import not_offered
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning
 from dwd.meta.core.shard.commands import IMPORT_VERSION, DeleteObject, Imported
@@ -14,7 +14,7 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects import multipart, put, versions
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.context import Context, bucket_row, fresh_bucket, propose
-from dwd.objects.core.headers import encode_headers
+from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
 from dwd.objects.documents import require_known
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -77,7 +77,11 @@ class OwnVersions:
         )
 
     async def set_tags(self, row: ObjectRow, tags: Mapping[str, str]) -> None:
+        """Raises Conflict if a client has replaced it."""
+
         def change(headers: ObjectHeaders) -> ObjectHeaders:
+            if headers.origin != decode_headers(row.headers).origin:
+                raise Conflict("transfer.written_here", "it was written here meanwhile")
             return replace(headers, tags=tags)
 
         named = self._context, TRANSFER, self._name, row.key
@@ -91,9 +95,9 @@ class OwnVersions:
         )
 
     async def delete(self, row: ObjectRow) -> None:
-        """Raises PermissionDenied objects.locked."""
+        """Raises PermissionDenied objects.locked, and Conflict if a client has replaced it."""
         named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.delete_version(*named, own_id(row), deadline=self._soon())
+        _ = await versions.delete_version(*named, own_id(row), expected_stamp=row.modified, deadline=self._soon())
 
     def _soon(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

@@ -14,7 +14,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.base.versions import UNLOCKED
@@ -42,6 +42,7 @@ VERSIONS_AT_ONCE = 48
 SMALL_BYTES_MAX = MIB
 """Larger versions are copied only OBJECTS_AT_ONCE at a time."""
 WRITTEN_TWICE = "it was written here, and later in the source"
+DELETED_THERE = "it was deleted in the source, and is kept here"
 
 
 @frozen
@@ -73,8 +74,11 @@ class VersionSweep(Sweep):
         super().__init__(job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor)
         self._options, self._large = options, asyncio.Semaphore(OBJECTS_AT_ONCE)
         self._troubles: list[FailedObject] = []
+        self._named: set[tuple[str, int]] = set()
+        """The key and stamp of each row that this sweep has already reported as being in the way."""
 
     async def run(self) -> SweepProgress:
+        self._named.clear()
         guard, must_see_locks = LoopGuard(self.tally.after), await self._remote.bucket.has_object_lock()
         await self._own.require_fit(has_versions=False, has_locks=must_see_locks)
         while page := await next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
@@ -95,10 +99,9 @@ class VersionSweep(Sweep):
         kept = [one for one in planned if self._must_keep(one, is_versioned=is_versioned)]
         self._troubles += [FailedObject(key=one.source.key, why=KEPT_NEWER) for one in kept]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, kept))
-        others = (one for one in planned if not one.is_copied and id(one) not in skipped)
-        clashing = [one for one in others if self._clashes(one, there[one.source.key], is_versioned=is_versioned)]
-        self._troubles += [FailedObject(key=one.source.key, why=WRITTEN_TWICE) for one in clashing]
-        skipped |= set(map(id, clashing))
+        for plan in plans:
+            missing = [one for one in plan if not one.is_copied and id(one) not in skipped]
+            skipped |= set(map(id, self._refuse(missing, there[plan[0].source.key], is_versioned=is_versioned)))
         due = [one for one in planned if not one.is_copied and id(one) not in skipped]
         self._page_bytes = sum(one.source.size for one in planned)
         self._passed = self._page_bytes - sum(one.source.size for one in due)
@@ -138,13 +141,26 @@ class VersionSweep(Sweep):
         is_later = is_newer(remote_object(object_info(row)), _as_object(copy.source))
         return is_later and (is_versioned or self._options.in_use or not self._replaces_newer)
 
-    def _clashes(self, copy: VersionCopy, rows: Sequence[ObjectRow], *, is_versioned: bool) -> bool:
-        """Returns whether the copy would replace or hide what a client has written, and must not."""
-        if _is_own(copy.there):
-            return is_versioned or self._options.in_use
-        if not (self._options.in_use and rows):
-            return False
-        return _is_own(rows[0]) and copy.origin.stamp > rows[0].modified
+    def _refuse(
+        self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
+    ) -> list[VersionCopy]:
+        """Reports and returns the versions of one key that would replace or hide what must stay. Latest first."""
+        refused: list[VersionCopy] = []
+        in_use = self._options.in_use
+        for one in missing:
+            if (row := one.there) is not None and _is_own(row):
+                why = WRITTEN_TWICE if is_versioned or in_use else ""
+            elif in_use and one.source.marker and row is not None and not row.marker:
+                why = DELETED_THERE
+            else:
+                is_hiding = rows and _is_own(rows[0]) and one.origin.stamp > rows[0].modified
+                is_latest_refused = refused and refused[0].source.latest
+                why = WRITTEN_TWICE if is_hiding and (in_use or is_latest_refused) else ""
+            if why:
+                refused.append(one)
+                self._troubles.append(FailedObject(key=one.source.key, why=why))
+        self._named.update((one.source.key, one.there.modified) for one in refused if one.there)
+        return refused
 
     async def _each(
         self, copies: Sequence[VersionCopy], act: Callable[[VersionCopy], Awaitable[bool]]
@@ -172,18 +188,20 @@ class VersionSweep(Sweep):
             try:
                 await copier.copy(_as_object(copy.source), None)
             except NotFound as error:
-                await self._require_gone(copy.source, error)
+                if error.code == "remote.no_such_key":
+                    await self._require_gone(copy.source)
                 raise
         return True
 
-    async def _require_gone(self, version: ListedVersion, error: DwError) -> None:
+    async def _require_gone(self, version: ListedVersion) -> None:
         """Raises Conflict if the source still lists a version that it does not serve."""
-        if error.code == "remote.no_such_key" and version in await history(self._remote, version.key):
-            raise Conflict("transfer.listed_only", "it is listed, but the server does not return it") from error
+        if version in await history(self._remote, version.key):
+            raise Conflict("transfer.listed_only", "it is listed, but the server does not return it")
 
     async def _update_metadata(self, copy: VersionCopy) -> bool:
         row, found = copy.there, await self._remote.at(copy.source).find(copy.source.key)
         if row is None or found is None:
+            await self._require_gone(copy.source)
             return True
         lock, has_other_tags = found.headers.lock or UNLOCKED, decode_more(row.headers).tags != found.headers.tags
         if has_other_tags and not self._options.in_use:
@@ -209,6 +227,7 @@ class VersionSweep(Sweep):
                 raise empty_source()
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if _is_own(row))
+                own = (row for row in own if (row.key, row.modified) not in self._named)
                 self._troubles += [_failed(row, "it was written here, not in the source") for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
             self.tally, after = self._with_troubles(), next(reversed(page))

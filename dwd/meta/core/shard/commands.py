@@ -378,6 +378,8 @@ class DeleteVersion:
     version: int
     """A stamp or NULL_VERSION."""
     bypass: bool = False
+    expected_stamp: int = 0
+    """Unless 0, a version with another stamp gets Conflict meta.object_changed. Needs IMPORT_VERSION."""
 
 
 @frozen

@@ -81,6 +81,8 @@ def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     if found is None:  # a restore may still be about to bring it
         shard.trackers.touch(command.bucket, key, command.version, deleted=True)
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
+    if command.expected_stamp not in {0, found.stamp}:
+        raise Conflict("meta.object_changed", "it was written again meanwhile")
     _require_unlocked(shard, command.bucket, command.key, found, at, bypass=command.bypass)
     versions.delete(shard, command.bucket, key, found, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=found.name, more=found.marker)

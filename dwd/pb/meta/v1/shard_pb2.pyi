@@ -893,11 +893,13 @@ class DeleteVersion(_message.Message):
     BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     BYPASS_FIELD_NUMBER: _builtins.int
+    EXPECTED_STAMP_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
     version: _builtins.int
     bypass: _builtins.bool
+    expected_stamp: _builtins.int
     def __init__(
         self,
         *,
@@ -906,10 +908,11 @@ class DeleteVersion(_message.Message):
         bucket_epoch: _builtins.int = ...,
         version: _builtins.int = ...,
         bypass: _builtins.bool = ...,
+        expected_stamp: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "key", b"key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "expected_stamp", b"expected_stamp", "key", b"key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

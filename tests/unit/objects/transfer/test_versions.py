@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -202,6 +203,95 @@ async def test_later_null_version_of_the_source_is_named_before_ten_that_were_ke
     with pytest.raises(Conflict, match="1 version differs: 'z': it was written here, and later in the source; 'a'"):
         await site.run("here", there="there", **flags)
     assert (await site.s3.call("get_object", Bucket="here", Key="z"))["Body"].read() == b"here"
+
+
+async def two_buckets(site: Site, versioning: str = "") -> None:
+    for bucket in ("here", "there"):
+        await site.s3.call("create_bucket", Bucket=bucket)
+        if versioning:
+            await set_versioning(site, bucket, versioning)
+
+
+async def set_versioning(site: Site, bucket: str, status: str) -> None:
+    await site.s3.call("put_bucket_versioning", Bucket=bucket, VersioningConfiguration={"Status": status})
+
+
+async def write(site: Site, bucket: str, body: bytes, key: str = "k") -> None:
+    await asyncio.sleep(0.002)  # servers list times in milliseconds
+    await site.s3.call("put_object", Bucket=bucket, Key=key, Body=body)
+
+
+async def body_here(site: Site) -> bytes:
+    return (await site.s3.call("get_object", Bucket="here", Key="k"))["Body"].read()
+
+
+@pytest.mark.parametrize("versioning", ["", "Suspended"])
+@pytest.mark.parametrize("step", ["delete", "set_tags"])
+async def test_write_just_before_the_import_changes_a_null_version_stays(site, step, versioning, monkeypatch) -> None:
+    await two_buckets(site, versioning)
+    for key in ("k", "other"):
+        await write(site, "there", b"old", key)
+    await site.run("here", there="there")
+    if step == "delete":
+        await site.s3.call("delete_object", Bucket="there", Key="k", VersionId="null")
+    else:
+        await site.s3.call(
+            "put_object_tagging", Bucket="there", Key="k", Tagging={"TagSet": [{"Key": "a", "Value": ""}]}
+        )
+    change = getattr(OwnVersions, step)
+
+    async def after_a_write(*arguments: Any) -> None:
+        await write(site, "here", b"acknowledged")
+        await change(*arguments)
+
+    monkeypatch.setattr(OwnVersions, step, after_a_write)
+    with pytest.raises(Conflict, match="'k'"):
+        await site.run("here", there="there", delete="yes")
+    assert await body_here(site) == b"acknowledged"
+    assert (await site.s3.call("get_object_tagging", Bucket="here", Key="k"))["TagSet"] == []
+
+
+async def test_null_marker_of_the_source_deletes_nothing_in_a_target_in_use(site: Site) -> None:
+    await two_buckets(site, "Suspended")
+    await write(site, "there", b"moved")
+    await site.run("here", there="there")
+    await site.s3.call("delete_object", Bucket="there", Key="k")
+    with pytest.raises(Conflict, match="1 version differs: 'k': it was deleted in the source, and is kept here"):
+        await site.run("here", there="there", in_use="yes")
+    assert await body_here(site) == b"moved"
+
+
+async def test_older_version_does_not_become_current_when_the_latest_is_refused(site: Site) -> None:
+    await two_buckets(site)
+    await write(site, "here", b"ours")
+    await set_versioning(site, "here", "Enabled")
+    for status in ("Enabled", "Suspended"):
+        await set_versioning(site, "there", status)
+        await write(site, "there", status.encode())
+    with pytest.raises(Conflict, match="2 versions differ"):
+        await site.run("here", there="there")
+    assert await body_here(site) == b"ours"
+
+
+async def test_key_written_on_both_sides_counts_once(site: Site) -> None:
+    await two_buckets(site, "Suspended")
+    for bucket in ("here", "there"):
+        await write(site, bucket, bucket.encode())
+    with pytest.raises(Conflict, match="1 version differs: 'k': it was written here, and later"):
+        await site.run("here", there="there", delete="yes")
+
+
+async def test_copied_version_that_is_only_listed_now_is_a_failure_and_no_change(site: Site, monkeypatch) -> None:
+    await two_buckets(site)
+    await write(site, "there", b"x")
+    await site.run("here", there="there")
+
+    async def nothing(*_arguments: Any) -> None:
+        return None
+
+    monkeypatch.setattr(HttpBucket, "find", nothing)
+    with pytest.raises(Conflict, match="1 version differs: 'k': version null: it is listed, but"):
+        await site.run("here", there="there", delete="yes")
 
 
 async def test_kept_object_does_not_hide_that_the_source_changes() -> None:
