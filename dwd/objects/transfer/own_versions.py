@@ -57,6 +57,9 @@ class OwnVersions:
                 return
             query = replace(query, after_key=answer.next_key, after_version=answer.next_version)
 
+    def unix_ms(self) -> int:
+        return self._context.clock.unix_ms()
+
     async def keeps_versions(self) -> bool:
         return (await bucket_row(self._context, self._name, deadline=self._soon())).versioning is not Versioning.OFF
 

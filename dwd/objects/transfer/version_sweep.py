@@ -16,6 +16,7 @@ from functools import partial
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import stamp_ms
 from dwd.base.units import MIB
 from dwd.base.versions import UNLOCKED
 from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
@@ -42,6 +43,7 @@ VERSIONS_AT_ONCE = 48
 SMALL_BYTES_MAX = MIB
 """Larger versions are copied only OBJECTS_AT_ONCE at a time."""
 WRITTEN_TWICE = "it was written here, and later in the source"
+WRITTEN_HERE = "it was written here, not in the source"
 DELETED_THERE = "it was deleted in the source, and is kept here"
 
 
@@ -74,6 +76,7 @@ class VersionSweep(Sweep):
         super().__init__(job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor)
         self._options, self._large = options, asyncio.Semaphore(OBJECTS_AT_ONCE)
         self._troubles: list[FailedObject] = []
+        self._is_final, self._compared_ms = options.verifies and options.deletes, 0
         self._named: set[tuple[str, int]] = set()
         """The key and stamp of each row that this sweep has already reported as being in the way."""
 
@@ -93,6 +96,7 @@ class VersionSweep(Sweep):
         return self.tally
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
+        self._compared_ms = self._own.unix_ms()
         there = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
         plans = [plan_key(each, there[key]) for key, each in page.items() if self._fits(key, each, there[key])]
         planned, is_versioned = [one for plan in plans for one in plan], await self._own.keeps_versions()
@@ -136,10 +140,9 @@ class VersionSweep(Sweep):
 
     def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
         """Returns whether a client's null version is in the way, is the later one, and may not be replaced."""
-        if (row := copy.there) is None or not _is_own(row):
+        if (row := copy.there) is None or not _is_own(row) or self._is_final:
             return False
-        is_later = is_newer(remote_object(object_info(row)), _as_object(copy.source))
-        return is_later and (is_versioned or self._options.in_use or not self._replaces_newer)
+        return _is_later(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _refuse(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
@@ -149,7 +152,8 @@ class VersionSweep(Sweep):
         in_use = self._options.in_use
         for one in missing:
             if (row := one.there) is not None and _is_own(row):
-                why = WRITTEN_TWICE if is_versioned or in_use else ""
+                why = WRITTEN_TWICE if is_versioned or in_use or self._is_final else ""
+                why = WRITTEN_HERE if why and _is_later(row, one) else why
             elif in_use and one.source.marker and row is not None and not row.marker:
                 why = DELETED_THERE
             else:
@@ -179,6 +183,8 @@ class VersionSweep(Sweep):
         return changed
 
     async def _copy_version(self, copy: VersionCopy) -> bool:
+        if self._options.in_use and stamp_ms(copy.origin.stamp) > self._compared_ms:  # it could hide a write since then
+            raise Conflict("transfer.clock_behind", "it is younger than this cluster's time; synchronize the clocks")
         if copy.source.marker:
             await self._own.put_marker(copy)
             return True
@@ -228,7 +234,7 @@ class VersionSweep(Sweep):
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if _is_own(row))
                 own = (row for row in own if (row.key, row.modified) not in self._named)
-                self._troubles += [_failed(row, "it was written here, not in the source") for row in own]
+                self._troubles += [_failed(row, WRITTEN_HERE) for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
             self.tally, after = self._with_troubles(), next(reversed(page))
             await self._job.report()
@@ -243,9 +249,10 @@ class VersionSweep(Sweep):
             await self._own.delete(row)
             return True
 
-        for row in rows:
+        for at, row in enumerate(rows):
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row)), FailedObject):
                 self._troubles.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
+                self._troubles += [_failed(later, "an older version could not be deleted") for later in rows[at + 1 :]]
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
@@ -258,6 +265,10 @@ class VersionSweep(Sweep):
 def _is_own(row: ObjectRow | None) -> bool:
     """Returns whether a client has written it, not an import."""
     return row is not None and origin_of(row.headers, row.modified) is None
+
+
+def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
+    return is_newer(remote_object(object_info(row)), _as_object(copy.source))
 
 
 def _failed(row: ObjectRow, why: str) -> FailedObject:

@@ -95,10 +95,12 @@ class SweepProgress:
         )
 
     def with_troubles(self, found: Iterable[FailedObject]) -> SweepProgress:
-        """Returns a copy with these added. Failures are named before objects that were only kept."""
+        """Returns a copy with these added. A key is named once, and failures before objects that were kept."""
         more = tuple(replace(one, why=one.why[:WHY_CHARACTERS_MAX]) for one in found)
-        ordered = sorted((*self.troubles, *more), key=lambda one: one.why == KEPT_NEWER)
-        named = _fitting(tuple(ordered[:TROUBLES_MAX]), TROUBLES_BYTES_MAX)
+        first: dict[str, FailedObject] = {}
+        for one in sorted((*self.troubles, *more), key=lambda one: one.why == KEPT_NEWER):
+            _ = first.setdefault(one.key, one)
+        named = _fitting(tuple(first.values())[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
         return replace(self, troubles=named, trouble_count=self.trouble_count + len(more))
 
     def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:

@@ -273,12 +273,41 @@ async def test_older_version_does_not_become_current_when_the_latest_is_refused(
     assert await body_here(site) == b"ours"
 
 
-async def test_key_written_on_both_sides_counts_once(site: Site) -> None:
+@pytest.mark.parametrize(("order", "why"), [(("here", "there"), "and later in"), (("there", "here"), "not in")])
+async def test_key_written_on_both_sides_counts_once(site: Site, order, why: str) -> None:
     await two_buckets(site, "Suspended")
-    for bucket in ("here", "there"):
+    for bucket in order:
         await write(site, bucket, bucket.encode())
-    with pytest.raises(Conflict, match="1 version differs: 'k': it was written here, and later"):
+    with pytest.raises(Conflict) as caught:
         await site.run("here", there="there", delete="yes")
+    assert caught.value.message == f"1 version differs: 'k': it was written here, {why} the source"
+
+
+async def test_many_versions_of_one_key_leave_room_to_name_another(site: Site) -> None:
+    for bucket, keys in (("new", "ab"), ("old", "a" * 9 + "b")):
+        for key in keys:
+            await write(site, bucket, b"x", key)
+    with pytest.raises(Conflict, match=r"^10 versions differ: 'a': [^;]*; 'b': [^;]*$"):
+        await site.run(in_use="yes")
+
+
+async def test_versions_that_stay_above_a_locked_one_are_counted(site: Site) -> None:
+    made = [await site.s3.call("put_object", Bucket="old", Key=key, Body=b"x") for key in "kkkz"]
+    await site.run()
+    held = {"Key": "k", "VersionId": made[0]["VersionId"], "LegalHold": {"Status": "ON"}}
+    await site.s3.call("put_object_legal_hold", Bucket="new", **held)
+    for one in made[:3]:
+        await site.s3.call("delete_object", Bucket="old", Key="k", VersionId=one["VersionId"])
+    with pytest.raises(Conflict, match="3 versions differ"):
+        await site.run(delete="yes")
+
+
+async def test_version_from_a_fast_clock_is_not_copied_into_a_target_in_use(site: Site, monkeypatch) -> None:
+    await write(site, "old", b"x")
+    monkeypatch.setattr(OwnVersions, "unix_ms", lambda _: LONG_AGO_MS)
+    with pytest.raises(Conflict, match="younger than this cluster's time"):
+        await site.run(in_use="yes")
+    assert await site.state("new") == []
 
 
 async def test_copied_version_that_is_only_listed_now_is_a_failure_and_no_change(site: Site, monkeypatch) -> None:
