@@ -77,8 +77,16 @@ class Preflight:
         found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
         return tuple(found[check] for check in Check)
 
-    async def _daemons(self) -> list[PreflightResult]:
+    async def _status(self) -> tuple[list[Daemon], list[Credential]]:
+        """Asks a second time if a node is silent, because a busy node can miss one short deadline."""
         daemons, credentials = await self._vitals.status()
+        if all(one.up for one in daemons):
+            return daemons, credentials
+        await asyncio.sleep(AGAIN_SECONDS)
+        return await self._vitals.status()
+
+    async def _daemons(self) -> list[PreflightResult]:
+        daemons, credentials = await self._status()
         return [checks.nodes(daemons), checks.certificates(credentials)]
 
     async def _losses(self) -> list[PreflightResult]:
@@ -106,7 +114,7 @@ class Preflight:
     async def _release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
     ) -> list[PreflightResult]:
-        daemons, _ = await self._vitals.status()
+        daemons, _ = await self._status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
             preflight.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),

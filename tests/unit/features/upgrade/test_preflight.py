@@ -185,9 +185,11 @@ class World:
 
     installation: Installation | DwError = BOTH
     examined: list[Fitness | DwError] = field(default_factory=list)
+    missed_answers: int = 0
 
     async def status(self) -> tuple[list[Daemon], list[Credential]]:
-        return [Daemon(name="n1", up=True, release="1.1.0")], []
+        self.missed_answers -= 1
+        return [Daemon(name="n1", up=self.missed_answers < 0, release="1.1.0")], []
 
     async def disks(self, _node: NodeId) -> Sequence[Disk]:
         return (ROOMY,)
@@ -232,6 +234,8 @@ async def test_every_check_is_answered_whatever_source_fails(tmp_path: Path, mon
         assert found["quorum"].text == "the check could not run: nobody tells of groups"
         assert found["configuration"].text.endswith(": sql.port: it is not known any more")
 
+        assert (await findings(World(missed_answers=1)))["nodes"].passed
+        assert (await findings(World(missed_answers=2)))["nodes"].text == "no response from n1"
         assert "1.1.1 is not installed" in (await findings(World()))["installed"].text
         silent = Unavailable("slot.silent", "no supervisor answers")
         assert "no supervisor answers" in (await findings(World(silent)))["installed"].text
