@@ -62,6 +62,7 @@ SERIES = (
     Series(name="1.0", follows="", version=17),
     Series(name="1.1", follows="1.0", version=18),
     Series(name="1.2", follows="1.1", version=19),
+    Series(name="1.3", follows="1.2", version=20),
 )
 """Oldest first. A row never changes once it was released. A later binary tells its own row: `dwd examine`."""
 
