@@ -18,7 +18,7 @@ BUCKETS = {
     "compressed": ("--profile", "rs-2-1", "--compression", "zstd"),
     "encrypted": ("--profile", "rs-2-1", "--encryption", "on", "--named-key", "payroll"),
 }
-VERSIONED = "versioned"
+VERSIONED, IMPORTED = "versioned", "imported"
 SIZES = {"empty": 0, "inline": 900, "small": 12_000}
 LARGE_BYTES = 70_000
 """Objects of this size are erasure coded."""
@@ -69,7 +69,7 @@ def describe(s3: Any, buckets: list[str]) -> dict[str, Any]:
     """Reads every version in the buckets. Returns the hash and the headers of each, as JSON has them."""
     found: dict[str, Any] = {}
     for bucket in buckets:
-        if bucket != VERSIONED:
+        if bucket not in {VERSIONED, IMPORTED}:
             for one in s3.list_objects_v2(Bucket=bucket).get("Contents", ()):
                 found[f"{bucket}/{one['Key']}"] = _read(s3, Bucket=bucket, Key=one["Key"])
             continue

@@ -15,20 +15,24 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from tests.compat import contents
+from dwd.base.releases import Release
+from tests.compat import contents, contents_1_2
 from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region
 from tests.integration.harness import dwd, until
 
 
 def make_data(source: Path, root: Path) -> None:
     """Fills `root`. The first region is killed, so that its last writes are only in its logs."""
-    is_first_release = dwd("--version", source=source).good().out.split()[-1] == "0.1.0"
+    release = Release.parse(dwd("--version", source=source).good().out.split()[-1])
+    is_first_release, has_iam = release == Release(0, 1, 0), release >= Release(1, 2, 0)
     regions = [Region(root / name, source=source) for name in (("eu",) if is_first_release else ("eu", "us"))]
     first = regions[0]
     for region in regions:
         if not is_first_release:
             region.edit("[listen]\n", f'[listen]\nregions = "{region.regions}"\n')
             region.edit("[blocks]\n", f"[{_postgres_section(source)}]\nidle_minutes = 5\n[blocks]\n")
+        if has_iam:
+            region.serve_websites(contents_1_2.WEBSITE_DOMAIN)
         region.dwd("init", "--cluster-name", region.name, "--shards", "2").good()
     facts: dict[str, Any] = {"places": {one.name: one.places() for one in regions}, "key": first.s3_settings()}
     s3 = first.client(facts["key"])
@@ -43,9 +47,14 @@ def make_data(source: Path, root: Path) -> None:
         first.dwctl("keyring", "rotate", "--yes").good()
         first.dwctl("raft", "compact", "0").good()
         facts["buckets"] = list(contents.BUCKETS)
+        if has_iam:
+            facts |= contents_1_2.store_iam(first)
+            contents_1_2.store_website(s3)
+            facts["imported_versions"] = contents_1_2.import_versions(first, s3)
+            facts["buckets"] += contents_1_2.BUCKETS
         if not is_first_release:
-            facts |= _use_later_features(first, regions[1], facts["key"])
             facts["buckets"].append(contents.VERSIONED)
+            facts |= _use_later_features(first, regions[1], facts["key"], facts["buckets"])
         s3.put_object(Bucket="copies", Key="last", Body=contents.body("last", contents.LARGE_BYTES))
         facts["objects"] = contents.describe(s3, facts["buckets"])
         daemons[0].end(signal.SIGKILL)
@@ -70,7 +79,7 @@ def _make_accounts(region: Region) -> dict[str, Any]:
     return {"key_of_ann": region.s3_settings() | {"access_key": made["id"], "secret_key": made["secret"]}}
 
 
-def _use_later_features(first: Region, second: Region, key: dict[str, str]) -> dict[str, Any]:
+def _use_later_features(first: Region, second: Region, key: dict[str, str], buckets: list[str]) -> dict[str, Any]:
     """Adds a second region, versions, an audit log that is partly archived, and a backup. Returns facts of them."""
     root, s3 = first.root.parent, first.client(key)
     first.dwctl("settings", "set", "audit.objects=writes", "audit.retention_years=100", "--yes").good()
@@ -92,7 +101,7 @@ def _use_later_features(first: Region, second: Region, key: dict[str, str]) -> d
     for work in ("catalogue", "content", "prune"):
         first.dwctl("backup", "repo", "schedule", "kept", work, "off").good()
     return {
-        "saved": contents.describe(s3, [*contents.BUCKETS, contents.VERSIONED]),
+        "saved": contents.describe(s3, buckets),
         "audit": first.dwctl("audit", "query", "--limit", "1000").good().json["records"],
         "audit_key": first.dwctl("audit", "key").good().json["public_key"],
     }

@@ -40,6 +40,9 @@ class Region(Node):
     def edit(self, old: str, new: str) -> None:
         self.config.write_text(self.config.read_text().replace(old, new))
 
+    def serve_websites(self, domain: str) -> None:
+        self.edit("[s3]\n", f'[s3]\nwebsite_domain = "{domain}"\n')
+
     def places(self) -> dict[str, str]:
         """Returns what the settings file says about this machine."""
         return {"root": str(self.root), "grpc": self.grpc, "s3": self.s3, "admin": self.admin, "regions": self.regions}

@@ -16,7 +16,7 @@ import pytest
 
 from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
-from tests.compat import contents
+from tests.compat import contents, contents_1_2
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 from tests.integration.clients import SIZES, client_at, content, verify
@@ -159,6 +159,8 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
         hashes = {name.partition("?")[0]: one["sha256"] for name, one in added.items()}
         assert hashes == {name: hashlib.sha256(body).hexdigest() for name, body in written.items()}
         assert region.dwctl("cluster", "verify", "--pages").good().json["fragments_found"] > 0
+        if "imported_versions" in facts:
+            contents_1_2.require_all(region, facts)
     if "audit" in facts:
         require_locks(s3)
         require_audit_log(first, facts)
@@ -168,12 +170,15 @@ def require_restorable(release: str, root: Path, source: Path | None) -> None:
     facts, region = unpack(release, root), Region(root / "restored", source=source)
     repository = (str(root / REPOSITORY), "--identity", str(root / REPOSITORY_KEY))
     region.dwctl("backup", "open", *repository, "--verify").good()
+    region.serve_websites(contents_1_2.WEBSITE_DOMAIN)
     region.dwd("init", "--from-backup", *repository).good()
     with running([region]):
         (job,) = until("the restore has begun", lambda: restore_jobs(region))
         assert region.dwctl("job", "watch", job).good().json["state"] == "done"
         assert require_objects(region, facts, facts["saved"]) == {}
         require_locks(region.client(facts["key"]))
+        if "imported_versions" in facts:
+            contents_1_2.require_all(region, facts)
 
 
 def restore_jobs(region: Region) -> list[str]:
