@@ -157,7 +157,7 @@ def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is
     before = {path: path.stat().st_mtime_ns for path in node.data.rglob("*")}
     refused = node.dwd("run")
     assert refused.code
-    assert f"finalised at dwd {THIS_SERIES.name}" in refused.err
+    assert f"finalized at dwd {THIS_SERIES.name}" in refused.err.replace("finalised", "finalized")
     assert {path: path.stat().st_mtime_ns for path in node.data.rglob("*")} == before
     if past == FIRST:  # later releases learn the version from the other nodes when their data is gone
         shutil.rmtree(node.data)

@@ -15,8 +15,7 @@ from perf.upgrade.wheels import TAGGED, THIS, wheel
 from tests.integration.harness import Cluster, Ran, dwd, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
-NEW_SETTING = '[s3]\nsignature_v2 = "auto"'
-"""This tree accepts it, and the tagged release does not."""
+NEW_SETTING = "[s3]\nof_a_later_release = true"
 
 
 @pytest.fixture
@@ -79,6 +78,6 @@ def test_daemon_keeps_serving_when_the_other_release_refuses_the_settings(superv
     daemon = listed(supervised)["pid"]
     settings = supervised.config("n1")
     settings.write_text(settings.read_text().replace("[s3]", NEW_SETTING))
-    assert "signature_v2" in slot(supervised, "activate", TAGGED).err
+    assert "of_a_later_release" in slot(supervised, "activate", TAGGED).err
     assert f"{TAGGED} failed to load: exit code 2" in slot(supervised, "activate", TAGGED, "--force").err
     assert [listed(supervised)[key] for key in ("active", "pid")] == [THIS, daemon]

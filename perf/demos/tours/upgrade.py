@@ -107,7 +107,7 @@ class Tour:
         record.say(f"The upgrade is finalized, so {TAGGED} refuses to open the data directory.")
         record.show(f"dwctl dev stop n3 --dir {LAB}")
         # The message comes from the old release, with its spelling.
-        expect(record.show(f"slots/{TAGGED}/bin/dwd run -c {LAB}/n3/dwd.toml", code=FAILED), "finalised")
+        expect(record.show(f"slots/{TAGGED}/bin/dwd run -c {LAB}/n3/dwd.toml", code=FAILED), "finalized")
         record.show(f"dwctl dev down --dir {LAB}")
 
     @contextmanager

@@ -18,6 +18,7 @@ from dwd.features.sql.tables.buckets import bucket_rows
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.migrations.commands import LowerVersion
+from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit
 from dwd.objects.iam.key_use import KeyUseRecorder
@@ -173,6 +174,8 @@ async def test_new_user_with_an_old_name_has_none_of_the_old_rights(world: World
 
 async def test_version_is_not_lowered_while_a_key_has_limits(world: World) -> None:
     key, lowering = await world.key("owner", policy=policy(("Allow", "GetObject", "*"))), LowerVersion(version=18)
+    for version in reversed(range(19, NEWEST)):
+        await world.node.meta.control(LowerVersion(version=version), deadline=soon())
     with pytest.raises(DwError, match=f"would ignore the access settings of key {key.key}"):
         await RollbackGuard(AsyncMock(), world.context).way_back(18)
     with pytest.raises(DwError, match="iam-entities"):
