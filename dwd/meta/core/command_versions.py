@@ -17,12 +17,14 @@ from dwd.meta.core.audit import commands as trail
 from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
 from dwd.meta.core.control.commands import (
     AUTHORITIES_VERSION,
+    RETURN_DEVICE_VERSION,
     ApiTokenCommand,
     AuthorityCommand,
     ChangeIam,
     MapCommand,
     OperatorCommand,
     RemoteCommand,
+    ReturnDevice,
     SetBucketDocument,
     SetQuota,
 )
@@ -97,6 +99,7 @@ SINCE: Mapping[type[object], int] = {
     DropCopies: DROP_COPIES_VERSION,
     MergeBuckets: MERGE_BUCKETS_VERSION,
     ChangeIam: iam.VERSION,
+    ReturnDevice: RETURN_DEVICE_VERSION,
 }
 """Maps each later command to the first version that knows it. A released entry never changes."""
 

@@ -59,6 +59,7 @@ _NodeCommand = (
     | commands.AddDevice
     | commands.SetDeviceState
     | commands.SetDeviceDraining
+    | commands.ReturnDevice
 )
 
 
@@ -154,6 +155,8 @@ def _apply_to_nodes(control: Control, command: _NodeCommand, at: At) -> Receipt:
             return nodes.add_device(control, command, at)
         case commands.SetDeviceState():
             return nodes.set_device_state(control, command, at)
+        case commands.ReturnDevice():
+            return nodes.return_device(control, command, at)
         case commands.SetDeviceDraining():
             return nodes.set_device_draining(control, command, at)
         case _:

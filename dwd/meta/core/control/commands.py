@@ -120,8 +120,8 @@ class AddDevice:
 
 @frozen
 class SetDeviceState:
-    """What a device is able to do. Refused: NotFound; Conflict meta.device_gone (LOST and RETIRED are final: a device
-    that returns is new); InvalidArgument: DRAINING is requested separately (SetDeviceDraining).
+    """What a device is able to do. Refused: NotFound; Conflict meta.device_gone (only ReturnDevice ends LOST and
+    RETIRED); InvalidArgument: DRAINING is requested separately (SetDeviceDraining).
     """
 
     device: DeviceId
@@ -137,6 +137,23 @@ class SetDeviceDraining:
 
     device: DeviceId
     draining: bool
+
+
+RETURN_DEVICE_VERSION = 20
+
+
+@frozen
+class ReturnDevice:
+    """Makes a device active on the node where its disk was found. With `even_retired`, a retired device returns too,
+    and is then draining.
+
+    Refused: NotFound; Conflict meta.device_elsewhere (it works on another node); Conflict meta.device_gone (it is
+    retired, or this node is leaving).
+    """
+
+    device: DeviceId
+    node: NodeId
+    even_retired: bool = False
 
 
 @frozen
@@ -735,6 +752,7 @@ ClusterCommand = (
     | AddDevice
     | SetDeviceState
     | SetDeviceDraining
+    | ReturnDevice
     | StageLayout
     | DropStagedLayout
     | ApplyLayout

@@ -1,5 +1,5 @@
 """AddNode, UpdateNode, RemoveNode, SetNodeLiveness, SetNodeStanding; AddDevice, SetDeviceState,
-SetDeviceDraining.
+SetDeviceDraining, ReturnDevice.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from dwd.meta.core.control.commands import (
     AddDevice,
     AddNode,
     RemoveNode,
+    ReturnDevice,
     SetDeviceDraining,
     SetDeviceState,
     SetNodeLiveness,
@@ -185,11 +186,9 @@ def add_device(control: Control, command: AddDevice, at: At) -> Receipt:
     known = _device(control, command.device)
     if known is not None and known[0] != command.node:
         raise Conflict("meta.device_elsewhere", "a device of this id belongs to another node", node=known[0])
-    count = control.tx.row("SELECT count(*) FROM devices WHERE node = ?", (command.node,)) or (0,)
-    if known is None and count[0] >= DEVICES_PER_NODE_MAX:
-        raise Busy("meta.devices", f"a node may have {DEVICES_PER_NODE_MAX} devices")
 
     if known is None:
+        _require_room(control, command.node)
         control.tx.run(
             "INSERT INTO devices VALUES (?, ?, ?, ?, ?, ?, '', ?, ?, 0)",
             (
@@ -239,6 +238,37 @@ def set_device_draining(control: Control, command: SetDeviceDraining, at: At) ->
     if control.tx.changed():
         control.touched.add(Part.TOPOLOGY)
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
+
+
+def return_device(control: Control, command: ReturnDevice, at: At) -> Receipt:
+    _require_node(control, command.node)
+    owner, state = _require_device(control, command.device)
+    if owner == command.node and state not in FINAL_STATES:
+        return Receipt(index=at.index, stamp=at.stamp, existed=True)
+    is_retired = state == DeviceState.RETIRED
+    if is_retired and not command.even_retired:
+        raise Conflict("meta.device_gone", "the device is retired")
+    if control.tx.row("SELECT 1 FROM nodes WHERE node = ? AND standing <> ?", (command.node, NodeStanding.ACTIVE)):
+        raise Conflict("meta.device_gone", "a node that is leaving takes no device back")
+    if owner != command.node:
+        owner_is_up = control.tx.row("SELECT 1 FROM nodes WHERE node = ? AND liveness = ?", (owner, Liveness.UP))
+        if owner_is_up and state not in {DeviceState.FAILED, *FINAL_STATES}:
+            raise Conflict("meta.device_elsewhere", "the device works on another node", node=owner)
+        _require_room(control, command.node)
+
+    control.tx.run(
+        "UPDATE devices SET node = ?, state = ?, state_since = ?, reason = '', draining = max(draining, ?)"
+        " WHERE device = ?",
+        (command.node, DeviceState.ACTIVE, at.stamp, is_retired, command.device),
+    )
+    control.touched.add(Part.TOPOLOGY)
+    return Receipt(index=at.index, stamp=at.stamp, existed=True)
+
+
+def _require_room(control: Control, node: NodeId) -> None:
+    count = control.tx.row("SELECT count(*) FROM devices WHERE node = ?", (node,)) or (0,)
+    if count[0] >= DEVICES_PER_NODE_MAX:
+        raise Busy("meta.devices", f"a node may have {DEVICES_PER_NODE_MAX} devices")
 
 
 def _require_device(control: Control, device: DeviceId) -> tuple[int, int]:

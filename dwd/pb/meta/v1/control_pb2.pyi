@@ -1472,6 +1472,31 @@ class SetDeviceDraining(_message.Message):
 Global___SetDeviceDraining: _TypeAlias = SetDeviceDraining  # noqa: Y015
 
 @_typing.final
+class ReturnDevice(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DEVICE_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    EVEN_RETIRED_FIELD_NUMBER: _builtins.int
+    device: _builtins.int
+    node: _builtins.int
+    even_retired: _builtins.bool
+    def __init__(
+        self,
+        *,
+        device: _builtins.int = ...,
+        node: _builtins.int = ...,
+        even_retired: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["device", b"device", "even_retired", b"even_retired", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReturnDevice: _TypeAlias = ReturnDevice  # noqa: Y015
+
+@_typing.final
 class StageLayout(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

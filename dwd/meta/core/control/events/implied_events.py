@@ -27,6 +27,7 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     commands.AddDevice: of_nodes.add_device,
     commands.SetDeviceState: of_nodes.set_device_state,
     commands.SetDeviceDraining: of_nodes.set_device_draining,
+    commands.ReturnDevice: of_nodes.return_device,
     commands.StageLayout: of_cluster.stage_layout,
     commands.ApplyLayout: of_cluster.apply_layout,
     commands.RetireLayouts: of_cluster.retire_layouts,

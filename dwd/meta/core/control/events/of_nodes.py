@@ -123,6 +123,12 @@ def set_device_draining(reader: Reader, command: commands.SetDeviceDraining) -> 
         yield RecordEvent(kind=f"device.{kind}", text=f"{name} {words}", about=about)
 
 
+def return_device(reader: Reader, command: commands.ReturnDevice) -> Iterator[RecordEvent]:
+    name, about = _device(reader, command.device, command.node)
+    causes = (Cause(about=about[0], kinds=("device.failed", "device.lost")),)
+    yield RecordEvent(kind="device.recovered", text=f"{name} was found and serves again", about=about, causes=causes)
+
+
 def _device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[str, str]]:
     """Returns what a text calls the device, and the subjects of it and of its node."""
     name = node_name(reader, node)
