@@ -5,7 +5,7 @@ might read those blocks for long, so the leader of each shard asks, once after a
 it began to lead, and once a day, in the course of its walk over the rows (`dwd.blocks.healing.walker`). Repair does the
 rest.
 
-Only presence is asked, from the devices' indexes: a walk reads no fragment.
+Only presence is asked, from the devices' indexes: a walk reads fragments only to salvage an unreadable block.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.recount import Recount
+from dwd.blocks.healing.salvage import Salvager
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.reader import locations
 from dwd.meta.catalogue import BlockCatalogue
@@ -36,7 +37,16 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class Presence:
-    def __init__(self, *, recount: Recount, catalogue: BlockCatalogue, topology: Topology, clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        recount: Recount,
+        catalogue: BlockCatalogue,
+        topology: Topology,
+        clock: Clock,
+        salvager: Salvager | None = None,
+    ) -> None:
+        self._salvager = salvager
         self._recount, self._catalogue, self._topology, self._clock = recount, catalogue, topology, clock
         self._asked: dict[GroupId, dict[DeviceId, tuple[int, float]]] = {}
         """Of each device: when it had come, and when it was asked last (monotonic seconds)."""
@@ -68,6 +78,23 @@ class Presence:
 
     async def check(self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]) -> list[OwnedBlock]:
         """Ask `devices` for the blocks of a page; rows that say more now. Who does not answer is taken out."""
+        changed = {owned.stored.block: owned for owned in await self._mark_missing(group, page, devices)}
+        if self._salvager is not None:
+            rows = [changed.get(owned.stored.block, owned) for owned in page]
+            salvaged, retry = await self._salvager.salvage(group, rows)
+            changed.update((owned.stored.block, owned) for owned in salvaged)
+            for device in retry:
+                self._ask_later(group, device, devices)
+        return list(changed.values())
+
+    def _ask_later(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int]) -> None:
+        asking.pop(device, None)
+        self._asked.get(group, {}).pop(device, None)
+        self._again_at[device] = self._clock.monotonic() + AGAIN_SECONDS
+
+    async def _mark_missing(
+        self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]
+    ) -> list[OwnedBlock]:
         if not devices:
             return []
         places = [self._places(owned, devices) for owned in page]
@@ -78,8 +105,7 @@ class Presence:
         held = await self._recount.ask(asked, verify=False, deadline=self._clock.monotonic() + ASK_SECONDS)
         for device, answer in held.items():
             if answer is None:
-                devices.pop(device, None)
-                self._again_at[device] = self._clock.monotonic() + AGAIN_SECONDS
+                self._ask_later(group, device, devices)
         short = []
         for owned, where in zip(page, places, strict=True):
             gone = [

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
@@ -19,6 +20,7 @@ from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
+from dwd.blocks.healing.salvage import Salvager
 from dwd.blocks.healing.telemetry import watch_healing
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
@@ -55,12 +57,11 @@ async def open_healing(
     log = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
         queue = HealQueue(clock)
-        recount = Recount(topology=topology, fragments=router, clock=clock)
         walker = Walker(
             catalogue=catalogue,
             topology=topology,
             queue=queue,
-            presence=Presence(recount=recount, catalogue=catalogue, topology=topology, clock=clock),
+            presence=_build_presence(topology, store, router, catalogue, clock),
             clock=clock,
             dead_after_ms=dead_after_ms,
         )
@@ -87,6 +88,14 @@ async def open_healing(
     finally:
         log.flush(log.take(), clock.unix_ms())
         log.close()
+
+
+def _build_presence(
+    topology: Topology, store: ErasureBlockStore, router: FragmentRouter, catalogue: BlockCatalogue, clock: Clock
+) -> Presence:
+    recount, reader = Recount(topology=topology, fragments=router, clock=clock), store.repair_reader(Purpose.URGENT)
+    salvager = Salvager(recount=recount, reader=reader, catalogue=catalogue, topology=topology, clock=clock)
+    return Presence(recount=recount, catalogue=catalogue, topology=topology, clock=clock, salvager=salvager)
 
 
 def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
