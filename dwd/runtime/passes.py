@@ -1,0 +1,180 @@
+"""Keeps the schedule and the position of full passes over stored data, so that a restart neither repeats nor skips one.
+
+    NAME.json                  a `Pass`
+    NAME.UNIX_MS-NUMBER.note   something that the pass found then, and has to check again later
+
+Losing or damaging a file only repeats work. Periods are in wall time, because uptime may never reach a day. So they
+schedule work, and never prove that it is safe.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, DwError, StorageFailed
+from dwd.base.frozen import frozen
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import DAY_MS, DAY_SECONDS, HOUR_MS
+from dwd.runtime.files import Files
+
+SAVE_SECONDS = 10.0
+"""A restart repeats at most this much of a pass."""
+NOTES_MAX = 4_096
+"""A pass with this many notes waits until some are done."""
+KEPT_MS = 90 * DAY_MS
+"""Older files belong to devices or shards that are gone."""
+_NOTE = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
+
+_log = structlog.get_logger("dwd.runtime")
+
+N = TypeVar("N")
+NoteId = tuple[int, int]
+
+
+@frozen
+class Pass:
+    """The worker defines `cursor`, which is empty at the start, and the items that `done` counts."""
+
+    began_ms: int = 0
+    saved_ms: int = 0
+    cursor: bytes = b""
+    done: int = 0
+    is_finished: bool = True
+
+
+@frozen
+class PassDirectory:
+    """Where passes are saved. `run` calls a blocking function on a thread."""
+
+    files: Files
+    path: Path
+    run: Callable[[Callable[[], Any]], Awaitable[Any]] = asyncio.to_thread
+
+
+class Passes:
+    """Passes by name, each used by one task at a time. Without a directory they are kept only in memory."""
+
+    def __init__(self, clock: Clock, directory: PassDirectory | None = None) -> None:
+        self._clock, self._directory = clock, directory
+        self._passes: dict[str, Pass] = {}
+        self._saved_at: dict[str, float] = {}
+        self._notes: defaultdict[str, dict[NoteId, bytes]] = defaultdict(dict)
+        """The content is empty where a file holds it."""
+        self._loading, self._is_loaded = asyncio.Lock(), False
+
+    async def read(self, name: str) -> Pass:
+        """Returns the current or last pass."""
+        async with self._loading:
+            if (directory := self._directory) and not self._is_loaded:
+                with suppress(StorageFailed):
+                    await directory.run(lambda: self._load(directory))
+                self._is_loaded = True
+        return self._passes.get(name, Pass())
+
+    async def resume(self, name: str, period_seconds: float = DAY_SECONDS, *, per_day: float = math.inf) -> Pass | None:
+        """Returns the pass to work on, or None if it should rest. A pass begins one period after the last one began.
+
+        A pass that has done `per_day` items for each of its days rests until the next day.
+        """
+        current, now_ms = await self.read(name), self._clock.unix_ms()
+        is_clock_back = current.began_ms > now_ms + HOUR_MS
+        if current.is_finished:
+            if current.began_ms and not is_clock_back and now_ms < current.began_ms + period_seconds * 1000:
+                return None
+            current = Pass(began_ms=now_ms, is_finished=False)
+        elif is_clock_back:
+            current = replace(current, began_ms=now_ms, done=0)
+        self._passes[name] = current
+        days = 1 + max(0, now_ms - current.began_ms) // DAY_MS
+        if current.done < days * per_day and len(self._notes.get(name, ())) < NOTES_MAX:
+            return current
+        if not current.saved_ms:
+            await self._save(name)
+        return None
+
+    async def advance(self, name: str, cursor: bytes, done: int = 0) -> None:
+        """Records where a resumed pass continues, and how many more items it has done."""
+        current, now = self._passes[name], self._clock.monotonic()
+        self._passes[name] = replace(current, cursor=cursor, done=current.done + done, saved_ms=0)
+        if now - self._saved_at.setdefault(name, now) >= SAVE_SECONDS:
+            await self._save(name)
+
+    async def finish(self, name: str, done: int = 0) -> None:
+        current = self._passes[name]
+        self._passes[name] = replace(current, cursor=b"", done=current.done + done, is_finished=True)
+        await self._save(name)
+
+    async def add_note(self, name: str, note: object) -> None:
+        """Stores a frozen value for `read_due_note`. Raises NoSpace, StorageFailed and Busy."""
+        notes, content = self._notes[name], to_json(note)
+        note_id = self._clock.unix_ms(), 1 + max((number for _, number in notes), default=0)
+        await self._write(_name_note(name, note_id), content)
+        notes[note_id] = b"" if self._directory else content
+
+    async def read_due_note(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
+        """Returns a note that is at least this old, or that is dated this far ahead. It stays until `remove_note`."""
+        _ = await self.read(name)
+        now_ms = self._clock.unix_ms()
+        for note_id, content in list(self._notes.get(name, {}).items()):
+            if abs(now_ms - note_id[0]) >= age_seconds * 1000:
+                try:
+                    return note_id, from_json(shape, content or await self._read(_name_note(name, note_id)))
+                except (Corrupt, StorageFailed):
+                    await self.remove_note(name, note_id)
+        return None
+
+    async def remove_note(self, name: str, note_id: NoteId) -> None:
+        self._notes[name].pop(note_id, None)
+        if directory := self._directory:
+            with suppress(DwError):
+                await directory.run(lambda: directory.files.remove(directory.path / _name_note(name, note_id)))
+
+    async def _save(self, name: str) -> None:
+        """Never raises, because a pass must go on when the disk is full or read-only."""
+        self._saved_at[name] = self._clock.monotonic()
+        self._passes[name] = current = replace(self._passes[name], saved_ms=self._clock.unix_ms())
+        try:
+            await self._write(f"{name}.json", to_json(current))
+        except DwError as error:
+            _log.info("cannot save the position of a background pass", name=name, error=error.message)
+
+    async def _write(self, file_name: str, content: bytes) -> None:
+        if directory := self._directory:
+            await directory.run(lambda: _write_file(directory, file_name, content))
+
+    async def _read(self, file_name: str) -> bytes:
+        directory = self._directory
+        return await directory.run(lambda: directory.files.read(directory.path / file_name)) if directory else b""
+
+    def _load(self, directory: PassDirectory) -> None:
+        files, oldest_ms = directory.files, self._clock.unix_ms() - KEPT_MS
+        for file_name in files.list(directory.path) if files.exists(directory.path) else ():
+            path = directory.path / file_name
+            with suppress(Corrupt, StorageFailed):
+                if (note := _NOTE.fullmatch(file_name)) and int(note[2]) >= oldest_ms:
+                    self._notes[note[1]][int(note[2]), int(note[3])] = b""
+                elif path.suffix == ".json" and (saved := from_json(Pass, files.read(path))).saved_ms >= oldest_ms:
+                    self._passes[path.stem] = saved
+                else:
+                    files.remove(path)
+
+
+def _write_file(directory: PassDirectory, file_name: str, content: bytes) -> None:
+    if directory.files.exists(directory.path.parent):  # never recreate the directory of an unmounted disk
+        directory.files.make_directory(directory.path)
+    directory.files.write_durably(directory.path / file_name, content)
+
+
+def _name_note(name: str, note_id: NoteId) -> str:
+    return f"{name}.{note_id[0]}-{note_id[1]}.note"
