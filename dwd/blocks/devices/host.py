@@ -22,6 +22,7 @@ from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
 from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker
 from dwd.runtime.files import Files
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 
 DEVICE_THREADS = 8
@@ -36,8 +37,14 @@ class DeviceHost:
         self._files, self._clock = files, clock
         self.fragments, self.purges, self.findings = fragments, fragments.purges, BadFragments()
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
-        self.scrub = ScrubWorker(local=fragments, findings=self.findings, period_days=self._period, clock=clock)
-        self.upkeep: tuple[Worker, ...] = (IndexWorker(fragments), CompactionWorker(fragments, self.findings.add))
+        self._tasks = tasks = Tasks("device workers", _log_stuck)
+        self.scrub = ScrubWorker(
+            local=fragments, findings=self.findings, period_days=self._period, clock=clock, tasks=tasks
+        )
+        self.upkeep: tuple[Worker, ...] = (
+            IndexWorker(fragments, tasks),
+            CompactionWorker(fragments, self.findings.add, tasks),
+        )
         self._unwatch = watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves})
 
     async def open(self, path: Path, marker: Marker, options: DeviceOptions, pool: Executor) -> Device:
@@ -57,6 +64,7 @@ class DeviceHost:
 
     async def close(self) -> None:
         self._unwatch()
+        await self._tasks.close()
         await self.fragments.close()
 
     def _period(self) -> float:
@@ -66,3 +74,7 @@ class DeviceHost:
 def _fail(device: DeviceId, error: DwError) -> None:
     """Only logs. The announcer tells the control group."""
     _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)
+
+
+def _log_stuck(task: str, error: BaseException) -> None:
+    _log.error("background work on a device did not stop", task=task, error=str(error))

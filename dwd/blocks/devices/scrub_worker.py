@@ -14,8 +14,10 @@ from dwd.blocks.devices.core.scrub_schedule import ScrubState, rate_of
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.scrubber import PIECE_BYTES, DeviceScrub
 from dwd.blocks.devices.service import LocalFragments
+from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 CREDIT_SECONDS_MAX = 60.0
@@ -33,10 +35,17 @@ class ScrubWorker:
     idle_seconds = 2.0
 
     def __init__(
-        self, *, local: LocalFragments, findings: BadFragments, period_days: Callable[[], float], clock: Clock
+        self,
+        *,
+        local: LocalFragments,
+        findings: BadFragments,
+        period_days: Callable[[], float],
+        clock: Clock,
+        tasks: Tasks | None = None,
     ) -> None:
         self._local, self._bad_fragments, self._clock = local, findings, clock
         self._period_days = period_days
+        self._steps, self._orders = IsolatedSteps[Device](tasks), IsolatedSteps[Device](tasks)
         self._scrubs: dict[DeviceId, DeviceScrub] = {}
         self._credit: dict[DeviceId, tuple[float, float]] = {}
         """Bytes that may be read, and when that was reckoned."""
@@ -46,11 +55,9 @@ class ScrubWorker:
         return self._period_days()
 
     async def work(self) -> Progress:
-        busy = False
-        for device in self._local.devices():
-            if device.serves:
-                busy |= await self._step(await self._scrub_of(device))
-        return Progress.BUSY if busy else Progress.IDLE
+        devices = self._local.devices()
+        self._scrubs = {device: scrub for device, scrub in self._scrubs.items() if scrub.device in devices}
+        return await self._steps.run([device for device in devices if device.serves], self._step)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
         """What is known of each device's passes, and how many bytes a second it reads of late."""
@@ -58,11 +65,14 @@ class ScrubWorker:
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
         """Begin a pass over those of `devices` that are here and serve, unless this order had one."""
-        for device in self._local.devices():
-            if device.id in devices and device.serves:
-                scrub = await self._scrub_of(device)
-                if order not in {scrub.state.current.order, scrub.state.last.order}:
-                    await scrub.begin(order=order, full_speed=full_speed)
+
+        async def begin(device: Device) -> None:
+            scrub = await self._scrub_of(device)
+            if order not in {scrub.state.current.order, scrub.state.last.order}:
+                await scrub.begin(order=order, full_speed=full_speed)
+
+        ordered = [device for device in self._local.devices() if device.id in devices and device.serves]
+        _ = await self._orders.run(ordered, begin)
 
     async def drop_order(self, order: str) -> None:
         """What is left of its passes goes on at the usual pace."""
@@ -77,9 +87,9 @@ class ScrubWorker:
         await scrub.load()
         return scrub
 
-    async def _step(self, scrub: DeviceScrub) -> bool:
+    async def _step(self, device: Device) -> bool:
         """Whether more is due at once."""
-        now_ms = self._clock.unix_ms()
+        scrub, now_ms = await self._scrub_of(device), self._clock.unix_ms()
         if not scrub.state.current.running:
             holds = await scrub.device.volumes.run(scrub.device.volumes.index.holds_anything)
             if not scrub.state.is_due(now_ms, self.period_days, holds=holds):

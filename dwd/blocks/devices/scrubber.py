@@ -73,8 +73,8 @@ class DeviceScrub:
     async def load(self) -> None:
         """Loads the progress that an earlier daemon saved. If that is unreadable, the pass starts over."""
         if not self._loaded:
-            self.state = await self.device.run(self._read_state)
-            self._loaded = True
+            saved = await self.device.run(self._read_state)
+            self.state, self._loaded = self.state if self._loaded else saved, True
 
     async def begin(self, *, order: str = "", full_speed: bool = False) -> None:
         volumes = self.device.volumes
@@ -97,7 +97,9 @@ class DeviceScrub:
         if self.device.state is DeviceState.OPEN:
             await volumes.flush()
         piece = await volumes.run(lambda: _read(volumes, current))
-        self._note(piece, current, self._clock.monotonic() - began)
+        if self.state.current.number != current.number:  # an operator ordered a new pass meanwhile
+            return piece.size
+        self._note(piece, self.state.current, self._clock.monotonic() - began)
         for key, error in piece.bad:
             told = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
             self._bad_fragments.add(self.device.id, key, f"scrub:{told.code}")

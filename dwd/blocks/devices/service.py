@@ -72,8 +72,9 @@ class LocalFragments:
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
         """Has the device refuse writes of older layouts. Raises StorageFailed."""
-        if epoch > (fence := self._device(device).fence).epoch:
-            await asyncio.to_thread(fence.raise_to, epoch)
+        here = self._device(device)
+        if epoch > here.fence.epoch:
+            await here.run(lambda: here.fence.raise_to(epoch))
 
     async def put(self, fragment: PutFragment, *, deadline: float) -> None:
         device = self._device(fragment.device)
@@ -207,8 +208,7 @@ class LocalFragments:
         return tuple(await asyncio.gather(*(device.stats(recount=recount) for device in self._devices.values())))
 
     async def close(self) -> None:
-        for device in self._devices.values():
-            await device.close()
+        _ = await asyncio.gather(*(device.close() for device in self._devices.values()))
 
     def _device(self, device: DeviceId) -> Device:
         found = self._devices.get(device)

@@ -5,6 +5,7 @@ short.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 
 import structlog
@@ -21,8 +22,10 @@ from dwd.blocks.devices.volumes.compaction import COPY_BYTES, Compaction, sparse
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE
 from dwd.blocks.devices.volumes.volumes import OVERLAY_FLUSH_ROWS, Volumes
+from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 60.0
@@ -40,16 +43,26 @@ class IndexWorker:
     name = "blocks.index"
     idle_seconds = 5.0
 
-    def __init__(self, local: LocalFragments) -> None:
-        self._local = local
+    def __init__(self, local: LocalFragments, tasks: Tasks | None = None) -> None:
+        self._local, self._steps = local, IsolatedSteps[Volumes](tasks)
 
     async def work(self) -> Progress:
-        busy = False
-        for volumes in open_volumes(self._local):
-            if volumes.overlay_rows:
-                await volumes.flush()
-                busy |= volumes.overlay_rows >= OVERLAY_FLUSH_ROWS
-        return Progress.BUSY if busy else Progress.IDLE
+        changed = [volumes for volumes in open_volumes(self._local) if volumes.overlay_rows]
+        return await self._steps.run(changed, self._flush)
+
+    async def _flush(self, volumes: Volumes) -> bool:
+        await volumes.flush()
+        return volumes.overlay_rows >= OVERLAY_FLUSH_ROWS
+
+
+@dataclass(slots=True)
+class _DeviceCompaction:
+    """What compaction knows of a device since that was last opened."""
+
+    device: Device
+    under_way: Compaction | None = None
+    is_urgent: bool = False
+    """The device nears its reserve, had no space for what was to be moved, or has a purge that waits."""
 
 
 class CompactionWorker:
@@ -59,59 +72,72 @@ class CompactionWorker:
 
     name = "blocks.compaction"
 
-    def __init__(self, local: LocalFragments, on_bad: Callable[[DeviceId, FragmentKey, str], None]) -> None:
-        self._local, self._on_bad = local, on_bad
-        self._under_way: dict[DeviceId, tuple[Volumes, Compaction]] = {}
-        self._short = False
-        """A device nears its reserve, had no space for what was to be moved, or has a purge that waits."""
+    def __init__(
+        self, local: LocalFragments, on_bad: Callable[[DeviceId, FragmentKey, str], None], tasks: Tasks | None = None
+    ) -> None:
+        self._local, self._on_bad, self._steps = local, on_bad, IsolatedSteps[Volumes](tasks)
+        self._states: dict[Volumes, _DeviceCompaction] = {}
 
     @property
     def idle_seconds(self) -> float:
         """Shorter while space is short somewhere: writers wait for what was deleted."""
-        return SHORT_SECONDS if self._short else IDLE_SECONDS
+        return SHORT_SECONDS if any(state.is_urgent for state in self._states.values()) else IDLE_SECONDS
 
     async def work(self) -> Progress:
-        busy = self._short = False
-        for device in self._local.devices():
-            if device.state is not DeviceState.OPEN:
-                continue
-            try:
-                busy |= await self._step(device)
-            except NoSpace as error:  # the others are not to wait for it; nothing is lost, and it is tried again
-                self._short = True
-                _log.warning("not enough free space to compact a volume", device=hex_id(device.id), error=str(error))
-        return Progress.BUSY if busy else Progress.IDLE
-
-    async def _step(self, device: Device) -> bool:
-        volumes = device.volumes
-        opened, compaction = self._under_way.pop(device.id, (None, None))
-        if compaction is None or opened is not volumes:
-            if compaction is not None:
+        previous = self._states
+        self._states = states = {
+            device.volumes: previous.get(device.volumes) or _DeviceCompaction(device)
+            for device in self._local.devices()
+            if device.state is DeviceState.OPEN
+        }
+        for closed in previous.keys() - states.keys():
+            if compaction := previous[closed].under_way:
                 compaction.close()
-            share = await device.sparse_below()
-            self._short |= share > LIVE_SHARE
-            purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
-            if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
-                segment = await sparse_volume(volumes, live_share_min=share)
-            if segment is None:
-                if purge is None or shards is None:
-                    return False
-                async with self._local.piece(device.id, COPY_BYTES):
-                    segment = await purge.step(shards)
-                self._short |= purge.waits
-                if segment is None:
-                    return not purge.waits
-            compaction = Compaction(volumes, segment, partial(self._on_bad, device.id))
+        return await self._steps.run(states, lambda volumes: self._step(volumes, states[volumes]))
+
+    async def _step(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         try:
-            async with self._local.piece(device.id, COPY_BYTES):
-                moved = await compaction.step()
-        except BaseException:
-            compaction.close()
-            raise
-        if moved is not None:
-            self._under_way[device.id] = volumes, compaction
-            _COMPACTED.add(moved)
+            if state.under_way is None and not await self._choose_volume(volumes, state):
+                return False
+            await self._move_piece(volumes, state)
+        except NoSpace as error:  # nothing is lost, and it is tried again
+            state.is_urgent = True
+            _log.warning("not enough free space to compact a volume", device=hex_id(state.device.id), error=str(error))
+            return False
         return True
+
+    async def _choose_volume(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
+        """Begins a compaction or advances a purge. Returns False if there is nothing to do."""
+        device = state.device
+        share = await device.sparse_below()
+        state.is_urgent = share > LIVE_SHARE
+        purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
+        if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
+            segment = await sparse_volume(volumes, live_share_min=share)
+        if segment is None:
+            if purge is None or shards is None:
+                return False
+            async with self._local.piece(device.id, COPY_BYTES):
+                segment = await purge.step(shards)
+            state.is_urgent |= purge.waits
+            if segment is None:
+                return not purge.waits
+        state.under_way = Compaction(volumes, segment, partial(self._on_bad, device.id))
+        return True
+
+    async def _move_piece(self, volumes: Volumes, state: _DeviceCompaction) -> None:
+        compaction, state.under_way = state.under_way, None
+        if compaction is None:
+            return
+        try:
+            async with self._local.piece(state.device.id, COPY_BYTES):
+                moved = await compaction.step()
+            _COMPACTED.add(moved or 0)
+            if moved is not None and self._states.get(volumes) is state:
+                state.under_way = compaction
+        finally:
+            if state.under_way is None:
+                compaction.close()
 
 
 class SweptHere:

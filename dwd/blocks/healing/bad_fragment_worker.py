@@ -12,16 +12,19 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.ids import BlockId, stamp_of
+from dwd.base.ids import BlockId, DeviceId, hex_id, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragment, BadFragments
 from dwd.blocks.devices.fragments import Fragments
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.drain_progress import Shards
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import locations
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.runtime.isolated_steps import IsolatedSteps
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 PAGE = 256
@@ -46,7 +49,9 @@ class BadFragmentWorker:
         shards: Shards,
         clock: Clock,
         grace_seconds: float = ORPHAN_GRACE_SECONDS,
+        tasks: Tasks | None = None,
     ) -> None:
+        self._deletes = IsolatedSteps[DeviceId](tasks)
         self._bad_fragments, self._local, self._reports = findings, local, reports
         self._topology, self._shards, self._clock = topology, shards, clock
         self._grace_ms = int(grace_seconds * 1000)
@@ -62,12 +67,14 @@ class BadFragmentWorker:
         for group in self._shards.shards():
             answer = await self._shards.read_group(group, FindBlocks(blocks=blocks), deadline=deadline)
             owned.update({row.stored.block: row for row in answer.blocks})
+        unowned: dict[DeviceId, list[FragmentKey]] = {}
         for finding in found:
             row = owned.get(finding.key.block)
             if row is not None:
                 self._hand_on(finding, row)
             else:
-                await self._forget(finding)
+                unowned.setdefault(finding.device, []).append(finding.key)
+        _ = await self._deletes.run(unowned, lambda device: self._delete(device, unowned[device]))
         self._bad_fragments.done(found)
         return Progress.BUSY if len(self._bad_fragments) else Progress.IDLE
 
@@ -81,12 +88,11 @@ class BadFragmentWorker:
         owner = Owner(bucket=row.bucket, key=row.key)
         self._reports.add(row.stored, owner, finding.key.index, finding.cause)
 
-    async def _forget(self, finding: BadFragment) -> None:
-        """Deletes the fragment. If its block is so new that a row may still appear, it stays until the next pass."""
+    async def _delete(self, device: DeviceId, keys: list[FragmentKey]) -> None:
+        """A fragment whose block is so new that a row may still appear stays until the next pass."""
         young = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
-        if finding.key.block[:8] > young:
-            return
-        try:
-            await self._local.delete(finding.device, (finding.key,), deadline=self._clock.monotonic() + ASK_SECONDS)
-        except DwError as error:
-            _log.info("bad fragment not removed", block=finding.key.block.hex(), error=error.message)
+        if old_keys := [key for key in keys if key.block[:8] <= young]:
+            try:
+                await self._local.delete(device, old_keys, deadline=self._clock.monotonic() + ASK_SECONDS)
+            except DwError as error:
+                _log.info("bad fragments not removed", device=hex_id(device), error=error.message)

@@ -16,7 +16,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, stamp_of
+from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, Stamp, stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -27,10 +27,13 @@ from dwd.blocks.remote_tiers import TierStore
 from dwd.blocks.write_faults import Leftovers
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.rows import GcRow
 from dwd.meta.idle_groups import IdleGroups
+from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import TokenBucket
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 WAITING_MAX = 100_000
@@ -75,16 +78,23 @@ class GcWorker:
         clock: Clock,
         options: GcOptions | None = None,
         depots: TierStore | None = None,
+        tasks: Tasks | None = None,
     ) -> None:
         """Without a tier store, garbage in remote tiers is not deleted."""
         self._catalogue, self._topology, self._fragments, self._clock = catalogue, topology, fragments, clock
         self._tiers = depots
         self._options = options or GcOptions()
         self._after: dict[GroupId, BlockId] = {}
+        self._rests_until: dict[GroupId, float] = {}
+        """A group whose pass has ended does not start over at once while others go on."""
         self._empty = IdleGroups()
         self._seen: dict[GroupId, tuple[LogIndex, float]] = {}
         """The position each group is at, and since when at the latest."""
-        self._waiting: dict[BlockId, frozenset[DeviceId]] = {}
+        self._waiting: dict[BlockId, set[DeviceId]] = {}
+        self._deletes = IsolatedSteps[DeviceId](tasks)
+        self._failing_until: dict[DeviceId, float] = {}
+        self._passes: dict[GroupId, tuple[Stamp, Stamp]] = {}
+        """The previous and the current pass of each group cover the blocks given up before these stamps."""
         rate = self._options.blocks_per_second
         self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._options.page))
         self._idle_seconds = self._options.idle_seconds
@@ -95,13 +105,17 @@ class GcWorker:
         return self._idle_seconds
 
     async def work(self) -> Progress:
-        busy = False
+        busy, now = False, self._clock.monotonic()
         groups = self._catalogue.groups()
         self._after = {group: self._after.get(group, FROM_THE_START) for group in groups}
         self._empty.keep(groups)
         self._seen = {group: seen for group, seen in self._seen.items() if group in self._after}
+        self._passes = {group: stamps for group, stamps in self._passes.items() if group in self._after}
         for group in groups:
-            busy |= await self._page(group)
+            if self._after[group] != FROM_THE_START or now >= self._rests_until.get(group, now):
+                busy |= await self._page(group)
+        if not busy:
+            self._rests_until.clear()
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _page(self, group: GroupId) -> bool:
@@ -112,54 +126,76 @@ class GcWorker:
             self._seen[group] = (position, now)
         deadline = now + CALL_SECONDS
         before = stamp_of(self._clock.unix_ms() - int(self._options.delay_seconds * 1000))
+        if self._after[group] == FROM_THE_START:
+            self._passes[group] = self._passes.get(group, (Stamp(0), Stamp(0)))[1], before
         answer = await self._catalogue.gc_page(
             group, before=before, after=self._after[group], limit=self._options.page, deadline=deadline
         )
         if not answer.rows and self._after[group] == FROM_THE_START and self._is_old(group, now):
             self._empty.note(group, position)
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
-        pause = self._rows.take(len(answer.rows))
-        while pause:
+        rows = [row for row in answer.rows if not self._is_blocked(group, row)]
+        new_rows = sum(row.stored.block not in self._waiting for row in rows)
+        while pause := self._rows.take(new_rows):  # noqa: ASYNC110 - a rate limit, not a poll
             await asyncio.sleep(pause)
-            pause = self._rows.take(len(answer.rows))
-        here = [row.stored for row in answer.rows if not is_remote_tier(row.stored.profile)]
+        here = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]
         away = [row.stored for row in answer.rows if is_remote_tier(row.stored.profile)]
-        gone = await self._collect(here)
+        gone, has_deleted = await self._collect(here)
         if away and self._tiers is not None:
             gone = (*gone, *await self._tiers.delete(away))
         if gone:
             _COLLECTED.add(await self._catalogue.ack_gc(group, gone, deadline=self._clock.monotonic() + CALL_SECONDS))
+        if gone or has_deleted:
             self._idle_seconds = self._options.idle_seconds
         elif answer.rows and not answer.more:
             first = self._options.idle_seconds
             self._idle_seconds = backoff.doubled(self._idle_seconds, first, max(IDLE_SECONDS_MAX, first))
+        self._rests_until[group] = now + self._options.idle_seconds
         return answer.more
+
+    def _is_blocked(self, group: GroupId, row: GcRow) -> bool:
+        """Returns whether an earlier pass did all that can be done for a row, but had no memory left to note that."""
+        if len(self._waiting) < WAITING_MAX or row.stored.block in self._waiting or row.since >= self._passes[group][0]:
+            return False
+        now, devices = (
+            self._clock.monotonic(),
+            None if is_remote_tier(row.stored.profile) else self._devices(row.stored),
+        )
+        return any(now < self._failing_until.get(device, now) for device in devices or ())
 
     def _is_old(self, group: GroupId, now: float) -> bool:
         """The last change lies so far back that whatever it gave up is shown by now."""
         return now - self._seen[group][1] > self._options.delay_seconds + DELAY_MARGIN_SECONDS
 
-    async def _collect(self, rows: Sequence[StoredBlock]) -> tuple[BlockId, ...]:
-        """Delete what these rows speak of; the blocks that are gone everywhere."""
+    async def _collect(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
+        """Deletes the rows' fragments. Returns the blocks that are gone everywhere, and whether any device did work."""
         work: dict[DeviceId, list[FragmentKey]] = {}
         owing: dict[BlockId, set[DeviceId]] = {}
         for row in rows:
             devices = self._devices(row)
             if devices is None:
                 continue
-            left = self._waiting.pop(row.block, frozenset(devices))
-            owing[row.block] = set(left)
+            left = owing[row.block] = self._waiting.pop(row.block, set(devices))
             for device in left:
                 indexes = devices.get(device, ())
                 work.setdefault(device, []).extend(FragmentKey(row.block, index) for index in indexes)
-        for device, keys in work.items():
-            if await self._delete(device, keys):
-                for key in keys:
-                    owing[key.block].discard(device)
+        answered: set[DeviceId] = set()
+
+        async def delete(device: DeviceId) -> None:
+            """A late answer still counts, because `_waiting` shares the sets of `owing`."""
+            if not await self._delete(device, work[device]):
+                self._failing_until[device] = self._clock.monotonic() + IDLE_SECONDS_MAX
+                return
+            answered.add(device)
+            self._failing_until.pop(device, None)
+            for key in work[device]:
+                owing[key.block].discard(device)
+
+        _ = await self._deletes.run([device for device in work if not self._deletes.is_running(device)], delete)
         for block, left_over in owing.items():
             if left_over and len(self._waiting) < WAITING_MAX:
-                self._waiting[block] = frozenset(left_over)
-        return tuple(block for block, left_over in owing.items() if not left_over)
+                self._waiting[block] = left_over
+        return tuple(block for block, left_over in owing.items() if not left_over), bool(answered)
 
     def _devices(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
         """Returns the devices that may hold fragments, substitutes included, or None if the layout is unknown here."""
@@ -193,7 +229,8 @@ class LeftoverWorker:
     name = "blocks.leftovers"
     idle_seconds = 2.0
 
-    def __init__(self, *, leftovers: Leftovers, fragments: Fragments, clock: Clock) -> None:
+    def __init__(self, *, leftovers: Leftovers, fragments: Fragments, clock: Clock, tasks: Tasks | None = None) -> None:
+        self._deletes = IsolatedSteps[DeviceId](tasks)
         self._leftovers, self._fragments, self._clock = leftovers, fragments, clock
         self._again: deque[tuple[float, Mapping[DeviceId, Sequence[FragmentKey]]]] = deque(maxlen=ROUNDS_REMEMBERED_MAX)
 
@@ -209,12 +246,15 @@ class LeftoverWorker:
         return Progress.BUSY if len(self._leftovers) else Progress.IDLE
 
     async def _delete(self, work: Mapping[DeviceId, Sequence[FragmentKey]]) -> None:
-        for device, keys in work.items():
+        async def delete(device: DeviceId) -> None:
+            keys = work[device]
             try:
                 deadline = self._clock.monotonic() + CALL_SECONDS
                 await self._fragments.delete_leftovers(device, keys, deadline=deadline)
             except DwError:
                 _log.info("fragments left behind until the orphan sweep", device=f"{device:016x}", count=len(keys))
+
+        _ = await self._deletes.run([device for device in work if not self._deletes.is_running(device)], delete)
 
 
 async def delete_all(fragments: Fragments, clock: Clock, device: DeviceId, keys: Sequence[FragmentKey]) -> bool:

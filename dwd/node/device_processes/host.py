@@ -32,6 +32,7 @@ from dwd.node.device_processes.server import DeviceServer, ShardServer
 from dwd.node.interpreter import options_of
 from dwd.node.processes.calls import log_defect
 from dwd.node.processes.methods import handlers_of
+from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker
 
@@ -46,9 +47,9 @@ class ProcessHost:
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
         self.on_restart: Callable[[], None] = lambda: None
         self._processes, self._options = self.fragments.processes, options_of(node_context.settings)
-        self.scrub = _Scrub(self._processes, lambda: self._pace().scrub_days)
+        self.scrub = _Scrub(self._processes, self._tasks, lambda: self._pace().scrub_days)
         self.upkeep: tuple[Worker, ...] = tuple(
-            _Steps(one.name, self._processes) for one in (IndexWorker, CompactionWorker)
+            _Steps(one.name, self._processes, self._tasks) for one in (IndexWorker, CompactionWorker)
         )
         self._setup = ProcessSetup(
             module=node_context.ports.device_module,
@@ -122,19 +123,23 @@ class ProcessHost:
 class _Steps:
     """Runs one step of the worker of this name in each process."""
 
-    def __init__(self, name: str, processes: Mapping[DeviceId, DeviceProcess]) -> None:
-        self.name, self.idle_seconds, self._processes = name, SHORT_SECONDS, processes
+    def __init__(self, name: str, processes: Mapping[DeviceId, DeviceProcess], tasks: Tasks) -> None:
+        self.name, self._processes, self._steps = name, processes, IsolatedSteps[DeviceProcess](tasks)
+        self._idle_seconds: dict[DeviceId, float] = {}
+
+    @property
+    def idle_seconds(self) -> float:
+        rests = (self._idle_seconds.get(process.id, SHORT_SECONDS) for process in self._serving())
+        return min(rests, default=SHORT_SECONDS)
 
     async def work(self) -> Progress:
-        """Raises only after all steps have ended, so that none runs twice at once."""
-        calls = (one.call(DeviceServer.work, self.name) for one in self._serving())
-        steps = []
-        for outcome in await asyncio.gather(*calls, return_exceptions=True):
-            if isinstance(outcome, BaseException):
-                raise outcome
-            steps.append(outcome)
-        self.idle_seconds = min((seconds for _, seconds in steps), default=SHORT_SECONDS)
-        return Progress.BUSY if any(progress is Progress.BUSY for progress, _ in steps) else Progress.IDLE
+        return await self._steps.run(self._serving(), self._step)
+
+    async def _step(self, process: DeviceProcess) -> bool:
+        progress = Progress.THROTTLED
+        while progress is Progress.THROTTLED:  # the step is still under way there, and each call waits for it
+            progress, self._idle_seconds[process.id] = await process.call(DeviceServer.work, self.name)
+        return progress is Progress.BUSY
 
     def _serving(self) -> Sequence[DeviceProcess]:
         return [one for one in self._processes.values() if one.serves]
@@ -143,8 +148,11 @@ class _Steps:
 class _Scrub(_Steps):
     """Also implements `Scrubbing`."""
 
-    def __init__(self, processes: Mapping[DeviceId, DeviceProcess], period_days: Callable[[], float]) -> None:
-        super().__init__(ScrubWorker.name, processes)
+    def __init__(
+        self, processes: Mapping[DeviceId, DeviceProcess], tasks: Tasks, period_days: Callable[[], float]
+    ) -> None:
+        super().__init__(ScrubWorker.name, processes, tasks)
+        self._orders = IsolatedSteps[DeviceProcess](tasks)
         self._period_days = period_days
 
     @property
@@ -155,10 +163,8 @@ class _Scrub(_Steps):
         return {one.id: scrub for one in self._processes.values() if (scrub := one.status.scrub)}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
-        for one in self._serving():
-            if one.id in devices:
-                await one.update(DeviceServer.order_scrub, order, full_speed)
+        ordered = [process for process in self._serving() if process.id in devices]
+        _ = await self._orders.run(ordered, lambda process: process.update(DeviceServer.order_scrub, order, full_speed))
 
     async def drop_order(self, order: str) -> None:
-        for one in self._serving():
-            await one.update(DeviceServer.drop_scrub_order, order)
+        _ = await asyncio.gather(*(process.update(DeviceServer.drop_scrub_order, order) for process in self._serving()))

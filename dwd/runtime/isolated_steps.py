@@ -1,0 +1,113 @@
+"""Runs a worker's steps for several devices side by side, so that one that hangs or fails delays no other.
+
+Invariant: a target has at most one step under way. A hung disk therefore holds one task, however long it hangs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection, Hashable
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from dwd.base.errors import InvariantViolation
+from dwd.runtime.delivery import Destination
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+WAIT_SECONDS = 1.0
+"""A step that takes longer continues in the background."""
+IDLE_SECONDS = 2.0
+"""While other targets have work, an idle one is asked again after this long."""
+RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
+
+T = TypeVar("T", bound=Hashable)
+
+
+@dataclass(slots=True, kw_only=True)
+class _Target(Destination):
+    is_slow: bool = False
+    has_more: bool = False
+    error: Exception | None = None
+
+
+class IsolatedSteps(Generic[T]):
+    """The steps of one worker. Closing `tasks` cancels those that continue in the background."""
+
+    def __init__(self, tasks: Tasks | None = None) -> None:
+        # Steps hand their errors to `run`, so no task fails.
+        self._tasks = Tasks("steps", lambda _name, _error: None) if tasks is None else tasks
+        self._targets: dict[T, _Target] = {}
+
+    def is_running(self, target: T) -> bool:
+        state = self._targets.get(target)
+        return state is not None and state.task is not None and not state.task.done()
+
+    async def run(self, targets: Collection[T], step: Callable[[T], Awaitable[bool | None]]) -> Progress:
+        """Starts `step` for each target that is free, and waits for those that have been quick so far.
+
+        A step returns whether it has more to do, or None if it wants to be called every time. The result is THROTTLED
+        if only unfinished steps remain. A step's error is raised once, and then its target backs off alone.
+        """
+        self._targets = {
+            target: state
+            for target, state in self._targets.items()
+            if (not state.task.cancelled() if state.task else target in targets or state.is_slow)
+        }
+        states = {target: self._targets.setdefault(target, _Target()) for target in targets}
+        now = asyncio.get_running_loop().time()
+        all_fail = all(state.pause_seconds for state in states.values())  # then the worker's runner backs off
+        for target, state in states.items():
+            if state.task is None and state.error is None and (all_fail or state.due <= now):
+                state.task = self._tasks.spawn(_take_step(state, target, step), name="step")
+        await _wait_for_quick(states.values())
+        _raise_errors(states.values())
+        if any(state.has_more and state.task is None for state in states.values()):
+            return Progress.BUSY
+        if any(state.task for state in states.values()):
+            return Progress.THROTTLED
+        for state in states.values():
+            if not state.pause_seconds:
+                state.due = -math.inf
+        return Progress.IDLE
+
+
+async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bool | None]]) -> None:
+    loop = asyncio.get_running_loop()
+    began, state.has_more = loop.time(), False
+    try:
+        has_more = await step(target)
+    except Exception as error:  # noqa: BLE001 - `run` raises it
+        state.error = error
+        state.back_off(loop.time(), RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+    else:
+        state.has_more, state.pause_seconds = bool(has_more), 0.0
+        state.due = loop.time() + IDLE_SECONDS if has_more is False else -math.inf
+    finally:
+        state.task, state.is_slow = None, loop.time() - began >= WAIT_SECONDS
+
+
+async def _wait_for_quick(states: Collection[_Target]) -> None:
+    """Waits for slow targets only if there are no others."""
+    awaited = [state for state in states if not state.is_slow] or states
+    running = {state.task: state for state in awaited if state.task}
+    if not running:
+        await asyncio.sleep(0)
+        return
+    try:
+        _, late = await asyncio.wait(running, timeout=WAIT_SECONDS)
+    except asyncio.CancelledError:
+        for task in running:
+            _ = task.cancel()
+        raise
+    for task in late:
+        running[task].is_slow = True
+
+
+def _raise_errors(states: Collection[_Target]) -> None:
+    errors = [state.error for state in states if state.error is not None]
+    for state in states:
+        state.error = None
+    if errors:
+        raise next((error for error in errors if isinstance(error, InvariantViolation)), errors[0])
