@@ -54,6 +54,9 @@ def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> No
         request = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
         found = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
     show(found, sink)
+    if not any(group.chosen for group in found.groups):
+        sink.note("no intact replica answers; start a node that has one, or restore a backup: dwctl help backups")
+        return
     sink.note(
         "nothing was changed. If the missing nodes are permanently lost, run: dwctl cluster recover apply "
         f"--hash {found.hash}"
@@ -166,7 +169,7 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
 def outcome_text(group: consensus_pb2.LostGroup) -> str:
     """What is kept and what may be lost of one group."""
     if not group.chosen:
-        return "no surviving node has its data, so none of it can be recovered"
+        return "no surviving node has its data intact, so none of it can be recovered"
     name = next((s.name or s.node for s in group.survivors if s.chosen), group.chosen)
     parts = [f"recovers from {name}, whose log ends at {group.kept_index}"]
     unsure = group.kept_index - group.committed_index

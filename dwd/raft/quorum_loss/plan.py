@@ -148,13 +148,13 @@ def heard_of(gone: Iterable[NodeId], reports: Iterable[NodeReport]) -> tuple[Nod
 
 
 def _is_alive(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> bool:
-    if not replicas:
+    if all(report.unfit or not report.last_index for _, report in replicas):
         return False
     if any(report.leads for _, report in replicas):
         return True
-    newest = _newest(replicas)
+    halves = _halves(_newest(replicas))  # a replica that failed to open, or is empty, knows no voters
     working = {report.replica: report for _, report in replicas if not _is_broken(report)}
-    return all(_could_elect(half, working) for half in _halves(newest))
+    return bool(halves) and all(_could_elect(half, working) for half in halves)
 
 
 def _halves(report: ReplicaReport) -> list[set[ReplicaId]]:

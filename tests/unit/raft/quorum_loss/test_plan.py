@@ -187,3 +187,12 @@ def test_a_report_of_before_it_said_whom_it_hears_is_still_read() -> None:
     document = json.loads(encode_report(made))
     del document["heard"]
     assert decode_report(json.dumps(document).encode()) == report(1)
+
+
+def test_group_is_lost_when_no_replica_has_usable_data() -> None:
+    corrupt = report(1, (0, 0), unfit="broken: the log of this replica has gaps", members=())
+    empty = report(2, (0, 0), members=())
+    voters_without_data = (report(2, unfit="witness, stores no data", leads=True), report(3, unfit="quarantined: x"))
+    for reports in ((corrupt,), (corrupt, empty), (corrupt, *voters_without_data)):
+        (lost,) = plan(*reports).groups
+        assert (lost.group, lost.chosen) == (GROUP, 0)
