@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -81,6 +81,8 @@ class RaftLog:
         self._groups: dict[GroupId, GroupIndex] = opened.indexes
         self._recent = RecentEntries(options.cache_bytes)
         self._segments = opened.segments
+        self.before_compact: Callable[[], Awaitable[object]] | None = None
+        """Awaited before entries are discarded, so that another reader of the log can catch up."""
         self._ticket = 0
         self._removing: asyncio.Future[list[int]] | None = None
 
@@ -152,7 +154,9 @@ class RaftLog:
 
     async def compact(self, group: GroupId, position: SnapshotMeta) -> None:
         index = self._groups.get(group)
-        if index is None or position.index <= index.compacted.index:
+        if self.before_compact is not None:
+            await self.before_compact()
+        if index is None or self._groups.get(group) is not index or position.index <= index.compacted.index:
             return
 
         def done(_: Sequence[Position], error: DwError | None) -> None:
