@@ -12,7 +12,7 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from dwd.base.errors import StorageFailed
+from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.units import KIB
 from dwd.runtime import libc, portable
 from dwd.runtime.buffers import uninitialized
@@ -185,11 +185,21 @@ def write_durably(files: Files, path: Path, content: Buffer) -> None:
     try:
         file.truncate(0)
         file.write_at(0, [content])
-        file.sync()
+        sync_draft(file)
     finally:
         file.close()
     files.rename(temporary, path)
     files.sync_directory(path.parent)
+
+
+def sync_draft(file: File) -> None:
+    """Syncs a file that the caller discards if this fails. Unlike `File.sync`, it reports a full disk as NoSpace."""
+    try:
+        file.sync()
+    except StorageFailed as error:
+        if (name := error.fields.get("errno")) in {"ENOSPC", "EDQUOT"}:
+            raise NoSpace("storage.no_space", error.message, errno=str(name)) from error
+        raise
 
 
 def _write_rest(descriptor: int, offset: int, buffers: Sequence[Buffer], written: int) -> None:

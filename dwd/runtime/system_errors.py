@@ -70,13 +70,9 @@ def translated(error: OSError, doing: str) -> DwError:
 
 
 def translated_sync(error: OSError, doing: str) -> DwError:
-    """Translates the error of a sync that failed: as `translated`, but never Busy, since nobody knows what the device
-    holds now.
-    """
-    found = translated(error, doing)
-    if not isinstance(found, Busy):
-        return found
-    return StorageFailed("storage.failed", found.message, errno=errno.errorcode.get(error.errno or 0, "unknown"))
+    """Translates the error of a failed sync. It is never Busy or NoSpace, because callers retry after those."""
+    name = errno.errorcode.get(error.errno or 0, "unknown")
+    return StorageFailed("storage.failed", translated(error, doing).message, errno=name)
 
 
 def shortage(number: int, doing: str) -> Busy:

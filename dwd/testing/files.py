@@ -16,7 +16,7 @@ from dwd.base.errors import DwError, NoSpace, StorageFailed
 from dwd.base.units import GIB
 from dwd.runtime.files import Buffer, File
 from dwd.runtime.os_files import write_durably
-from dwd.testing.errors import missing
+from dwd.testing.errors import failed, missing
 from dwd.testing.inodes import Inode, NameChange, Resize, Write, after_power_loss, apply_content, apply_names
 
 
@@ -28,6 +28,8 @@ class MemoryFiles:
         self.life = 0
         """Rises with every crash; files opened in an earlier life refuse everything."""
         self.capacity_bytes = capacity_bytes
+        self.loses_next_sync = False
+        """The next sync fails as on Linux: its writes never reach the device, but are read until `drop_cache`."""
         self._names: dict[Path, Inode] = {}
         self._durable_names: dict[Path, Inode] = {}
         self._changes: list[NameChange] = []
@@ -177,6 +179,10 @@ class _MemoryFile:
         with self._files.lock:
             self._check()
             inode = self._inode
+            if self._files.loses_next_sync:
+                self._files.loses_next_sync, inode.has_lost_pages = False, True
+                inode.unsynced = [change for change in inode.unsynced if isinstance(change, Resize)]
+                raise failed(f"syncing {self._path}")
             for change in inode.unsynced:
                 apply_content(inode.durable, change)
             inode.unsynced = []
@@ -202,7 +208,13 @@ class _MemoryFile:
             return len(self._inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
-        """What is seen here is what the device has."""
+        del offset, length
+        with self._files.lock:
+            inode = self._inode
+            if inode.has_lost_pages:
+                inode.seen, inode.has_lost_pages = bytearray(inode.durable), False
+                for change in inode.unsynced:
+                    apply_content(inode.seen, change)
 
     def bypass_cache(self) -> None:
         """There is none."""

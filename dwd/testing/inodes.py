@@ -30,6 +30,7 @@ class Inode:
     seen: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     unsynced: list[Write | Resize] = field(default_factory=list)
+    has_lost_pages: bool = False
 
 
 @frozen

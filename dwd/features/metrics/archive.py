@@ -30,6 +30,8 @@ from dwd.features.metrics.codec import pack_chunk, pack_samples, unpack_chunk, u
 from dwd.features.metrics.columns import Chunk, Sample
 from dwd.features.metrics.recent import Stretch
 from dwd.features.metrics.resolutions import FINEST, RESOLUTIONS, Resolution, downsample
+from dwd.runtime.failed_syncs import raise_checkpoint_errors, reload_wal
+from dwd.runtime.os_files import OsFiles
 
 BYTES_MAX = 64 * MIB
 PAGE_BYTES = 1_024
@@ -213,6 +215,7 @@ class Archive:
     def _using(self) -> Iterator[apsw.Connection]:
         try:
             if self._connection is None:
+                reload_wal(OsFiles(), self._path)
                 self._connection = apsw.Connection(str(self._path), vfs=self._vfs or None)
                 try:
                     self._prepare(self._connection)
@@ -224,6 +227,8 @@ class Archive:
             self._recreate(error)
             raise _failed(self._path, error) from error
         except apsw.Error as error:
+            if isinstance(error, apsw.IOError):
+                self.close()  # the next use reads the WAL from the disk
             raise _failed(self._path, error) from error
 
     def _prepare(self, db: apsw.Connection) -> None:
@@ -235,7 +240,7 @@ class Archive:
         db.pragma("synchronous", "NORMAL")
         db.pragma("cache_size", 512)
         db.pragma("max_page_count", int(pages * FILE_SHARE))
-        db.pragma("wal_autocheckpoint", max(1, int(pages * LOG_SHARE)))
+        raise_checkpoint_errors(db, max(1, int(pages * LOG_SHARE)))
         db.pragma("journal_size_limit", int(self._bytes_max * LOG_SHARE))
         version = db.pragma("user_version")
         if version == 0:

@@ -1,9 +1,7 @@
 """SQLite as the groups use it: how databases are opened, what identifies them, and its errors as ours.
 
 WAL with synchronous=NORMAL: a commit costs no fsync and the file is consistent after power loss, as of some commit;
-the Raft log holds what came later. Checkpoints are made by `SqliteMachine.checkpoint` alone.
-
-Hazard: SQLite answers a failed fsync with an error and no second try; the machine that saw it must not go on.
+the Raft log holds what came later. Checkpoints are made by `dwd.meta.store.checkpoints` alone.
 """
 
 from __future__ import annotations
@@ -34,6 +32,7 @@ from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.runtime import portable
+from dwd.runtime.failed_syncs import skip_closing_checkpoint
 from dwd.runtime.pinned_package import read_data
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
@@ -176,11 +175,12 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
 def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connection:
     """A connection that cannot write. It is used by one thread at a time.
 
-    A `guest` is in another process than the writer, and makes no checkpoint even when it closes last.
+    It makes no checkpoint, even when it closes last. A `guest` is in another process than the writer.
     """
     flags = apsw.SQLITE_OPEN_READONLY if guest else apsw.SQLITE_OPEN_READWRITE
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)
     connection.set_busy_timeout(BUSY_MS)
+    skip_closing_checkpoint(connection)
     for pragma in ("query_only = ON", f"cache_size = -{READER_CACHE_KIB}", "trusted_schema = OFF"):
         connection.execute(f"PRAGMA {pragma}").fetchall()
     if guest and read_version(connection) and not portable.exists(path):  # a sweep removes the database before its log

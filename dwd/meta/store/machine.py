@@ -9,7 +9,9 @@ Invariants:
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -17,7 +19,7 @@ from time import thread_time
 
 import apsw
 
-from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, NotFound, StorageFailed
+from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind, stamp_ms
 from dwd.meta.codec import decode_envelope
@@ -28,16 +30,19 @@ from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, Versions
 from dwd.meta.store import database
+from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
+from dwd.meta.store.new_database import create_first, verify_snapshot
 from dwd.meta.store.online_copy import copy_database
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.store.state_hash import StateHasher
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Configuration, Entry, EntryKind, SnapshotMeta
 from dwd.raft.ports import Scan, StateHash
+from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
@@ -53,6 +58,7 @@ class _Open:
     connection: apsw.Connection
     control: ControlCommands | None
     engine: Engine
+    checkpointer: Checkpointer
 
 
 Changed = Callable[[frozenset[Part]], None]
@@ -89,6 +95,7 @@ class SqliteMachine:
         meter: Meter | None = None,
         just_made: bool = False,
         started_unix_ms: int = 0,
+        wal_bytes_max: Callable[[], float] = lambda: math.inf,
     ) -> None:
         """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
         The pages of a database that was `just_made` are not checked. `started_unix_ms` is 0 if this process has
@@ -98,6 +105,7 @@ class SqliteMachine:
         self._group = group
         self._files = files
         self._vfs = vfs
+        self._wal_bytes_max = wal_bytes_max
         self._on_changed = on_changed
         self._on_rest = on_rest
         self._versions = versions
@@ -108,15 +116,16 @@ class SqliteMachine:
         self._started_unix_ms = started_unix_ms
         self._generations = Generations(directory, files)
         self.mirrors = Mirrors(directory, files, vfs, lambda: self._connection)
-        self._damaged: Corrupt | None = None
+        self._damaged: DwError | None = None
         self._quarantined: str | None = None
         self._at = EMPTY_SNAPSHOT
         """Where the command stands that is being applied."""
         self._opened: _Open | None = None
         with translated("opening the database"):
-            path = self._generations.live() or self._create()
+            path = self._generations.live() or create_first(self._generations, cluster, group, versions.oldest, vfs)
             self._generations.sweep()
             self._generations.sweep_mirrors()
+            reload_wal(files, path)
             connection = database.connect(path, vfs=vfs)
             try:
                 database.check_identity(
@@ -147,6 +156,7 @@ class SqliteMachine:
         began = thread_time()
         self._batch.clear()
         try:
+            self._open.checkpointer.limit_wal()
             with translated("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
                 try:
@@ -157,6 +167,10 @@ class SqliteMachine:
                     raise
         except Corrupt as error:
             self._damaged = error
+            raise
+        except StorageFailed as error:
+            if self._opened is not None:
+                self._opened.checkpointer.note_failure(error)
             raise
         self._position = position
         if stamp_ms(entries[0].stamp) < self._started_unix_ms:
@@ -170,15 +184,7 @@ class SqliteMachine:
 
     def checkpoint(self) -> LogIndex | None:
         self._require_sound()
-        index = self._position.index
-        with translated("creating a checkpoint"):
-            try:
-                self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
-            except apsw.BusyError:
-                frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
-                if frames != moved:
-                    return None
-        return index
+        return self._position.index if self._open.checkpointer.run() else None
 
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
         while True:
@@ -192,8 +198,10 @@ class SqliteMachine:
                     raise
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
+        if not self._files.exists(source):
+            raise NotFound("meta.no_snapshot", f"{source} does not exist")
         with translated("verifying a snapshot"):
-            self._verify(source, expected)
+            verify_snapshot(source, expected, self._cluster, self._group, self._versions, self._vfs)
         path = self._generations.prepare()
         self._files.rename(source, path)
         connection: apsw.Connection | None = None
@@ -209,7 +217,7 @@ class SqliteMachine:
             self._files.rename(path, source)  # the same can be tried again
             raise
         with translated("opening the installed snapshot"):
-            self._close()
+            self.close()
             self._load(connection, path)
         self._damaged = None
         self._generations.sweep()
@@ -237,22 +245,27 @@ class SqliteMachine:
         return self._quarantined
 
     def rest(self) -> None:
-        """Closing the last connection moves the write-ahead log into the database and removes it."""
+        """Empties the WAL and closes the database."""
         if self.mirrors:
             return
-        with translated("closing the database"):
-            self._close()
+        try:
+            with translated("closing the database"):
+                self._close()
+        except StorageFailed as error:
+            self._damaged = error  # reopening would retry the failed sync
+            raise
         if self._on_rest is not None:
             self._on_rest()
 
     def close(self) -> None:
-        self._close()
+        with suppress(DwError):  # the WAL stays, and is read from the disk at the next start
+            self._close()
 
     def _close(self) -> None:
         self.mirrors.discard()
         opened, self._opened = self._opened, None
         if opened is not None:
-            opened.connection.close()
+            opened.checkpointer.close()
 
     @property
     def _open(self) -> _Open:
@@ -273,27 +286,6 @@ class SqliteMachine:
     def _connection(self) -> apsw.Connection:
         return self._open.connection
 
-    def _create(self) -> Path:
-        self._require_no_remains()
-        self._generations.sweep()
-        path = self._generations.prepare()
-        connection = database.connect(path, vfs=self._vfs, create=True)
-        try:
-            database.create(connection, cluster=self._cluster, group=self._group, version=self._versions.oldest)
-            connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
-        finally:
-            connection.close()
-        self._generations.make_live(path)
-        return path
-
-    def _require_no_remains(self) -> None:
-        """An interrupted creation leaves a database that has applied nothing. One that has is no longer named by
-        CURRENT for some other reason, and may be the last copy. Raises Corrupt.
-        """
-        for path in self._generations.databases():
-            if database.applied_in(path, self._vfs) > 0:
-                raise Corrupt("meta.current_missing", f"{path} contains data, but the CURRENT file is missing")
-
     def _load(self, connection: apsw.Connection, path: Path) -> None:
         self._position = database.read_position(connection)
         self._live = Live(path=path, number=next(_numbers))
@@ -308,7 +300,8 @@ class SqliteMachine:
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
         commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
         engine = Engine(tx, commands, self._record, self._hasher.upgraded, versions=self._versions)
-        return _Open(connection=connection, control=control, engine=engine)
+        checkpointer = self._opened.checkpointer if self._opened else Checkpointer(connection, self._wal_bytes_max)
+        return _Open(connection=connection, control=control, engine=engine, checkpointer=checkpointer)
 
     def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:
         index, configuration = self._position.index, self._position.configuration
@@ -374,23 +367,6 @@ class SqliteMachine:
         control.control.touched.clear()
         if touched:
             self._on_changed(touched)
-
-    def _verify(self, source: Path, expected: SnapshotMeta) -> None:
-        if not self._files.exists(source):
-            raise NotFound("meta.no_snapshot", f"{source} does not exist")
-        connection = database.connect(source, vfs=self._vfs)
-        try:
-            database.check_identity(connection, cluster=self._cluster, group=self._group, versions=self._versions)
-            found = database.read_position(connection)
-        except apsw.Error as error:
-            raise Corrupt("meta.snapshot_damaged", f"the snapshot is corrupt: {error}") from error
-        finally:
-            connection.close()
-        if found != expected:
-            raise Corrupt(
-                "meta.snapshot_position",
-                f"the snapshot is at index {found.index} of term {found.term}, expected index {expected.index}",
-            )
 
 
 def _position_of(entry: Entry, configuration: Configuration) -> SnapshotMeta:

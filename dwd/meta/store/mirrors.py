@@ -14,13 +14,14 @@ from pathlib import Path
 
 import apsw
 
-from dwd.base.errors import DwError, NoSpace
+from dwd.base.errors import DwError, NoSpace, StorageFailed
 from dwd.base.ids import GroupId
 from dwd.meta.store import database
 from dwd.meta.store.database import translated
 from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.online_copy import SPACE_LEFT_BYTES
 from dwd.runtime.files import Files
+from dwd.runtime.os_files import sync_draft
 
 PAGES_A_STEP = 256
 """The group applies nothing for the time that so many take to be written and synced."""
@@ -91,7 +92,10 @@ class Mirrors:
         """What is on the disk by now need not be waited for while the shard is closed."""
         opened = self._files.open(self._path(child))
         try:
-            opened.sync()
+            sync_draft(opened)
+        except StorageFailed:
+            self.discard()  # a second sync would succeed without the lost pages
+            raise
         finally:
             opened.close()
 

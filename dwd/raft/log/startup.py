@@ -2,9 +2,6 @@
 
 The order matters. The unverified tails are made durable first, at the start of a new segment that begins with the torn
 batch's number. Only then is that batch, the evidence, truncated. After a crash in between, both are found.
-
-Hazard: after a failed sync, the page cache may show bytes that never reached the device. A node that stopped for this
-reason and restarts without a reboot trusts those bytes. Replace a device that fails syncs.
 """
 
 from __future__ import annotations

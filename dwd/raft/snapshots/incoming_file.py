@@ -12,11 +12,11 @@ import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from dwd.base.errors import Corrupt, DwError, NoSpace
+from dwd.base.errors import Corrupt, DwError, NoSpace, StorageFailed
 from dwd.raft.snapshots.pages import RANGE_BYTES, Extent, file_digest, hash_extent
 from dwd.runtime import portable
 from dwd.runtime.files import File
-from dwd.runtime.os_files import OsFiles
+from dwd.runtime.os_files import OsFiles, sync_draft
 
 CopyOwn = Callable[[Path], object]
 """Blocking: writes a copy of the replica's own state."""
@@ -75,8 +75,12 @@ class IncomingFile:
         """Raises Corrupt: some pages are not the sender's. Their hashes tell which."""
         file = self._open()
         try:
-            file.sync()
+            sync_draft(file)
+            file.drop_cache(0, 0)  # a sync may have failed before a restart, so the digest must read the disk
             found = file.size()
+        except StorageFailed:
+            self.discard()
+            raise
         finally:
             file.close()
         self._filled = found

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
+from dwd.runtime.failed_syncs import reload_from_disk
 from dwd.runtime.files import File, Files
 from dwd.runtime.journal.appender import FIRST_TAIL, Tail
 from dwd.runtime.journal.frames import FrameHeader
@@ -152,11 +153,11 @@ class Recovery:
 
 
 def settle(files: Files, path: Path) -> None:
-    """Make the last segment durable before what is read from it is believed: after a crash of the process alone, the
-    page cache shows batches whose sync never happened. Raises StorageFailed.
+    """Makes reads of the last segment return what the disk holds. Raises StorageFailed.
+
+    After a restart without a reboot, the page cache shows batches whose sync never happened, or failed.
     """
-    with contextlib.closing(files.open(path)) as file:
-        file.sync()
+    reload_from_disk(files, path)
     files.sync_directory(path.parent)
 
 

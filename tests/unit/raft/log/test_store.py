@@ -233,3 +233,21 @@ def test_record_has_the_released_bytes_and_decodes() -> None:
     decoded, places = decode_write(GroupId(5), ReplicaId(6), memoryview(content))
     assert decoded == write
     assert tuple(place.length for place in places) == sizes
+
+
+async def test_later_writes_survive_a_reboot_when_a_sync_failed_before_a_restart() -> None:
+    bench = Bench()
+    log = await bench.open()
+    await log.write([entries(BUSY, 1, 2)])
+    bench.memory.loses_next_sync = True
+    with pytest.raises(StorageFailed):
+        await log.write([entries(BUSY, 3, 1)])
+    await log.close()
+    log = await bench.open()
+    following = log.recovered()[BUSY].entries[-1].index + 1
+    await log.write([entries(BUSY, following, 1)])
+    await log.close()
+    bench.memory.power_loss(SeededRng(1))
+    log = await bench.open()
+    assert (log.recovered()[BUSY].doubt, indexes(log.recovered()[BUSY].entries)) == (Doubt.NONE, [1, 2, 3])
+    await log.close()

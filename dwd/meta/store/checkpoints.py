@@ -1,0 +1,75 @@
+"""Moves a group's WAL into its database file, and keeps the WAL within a size limit.
+
+Invariant: no checkpoint follows an I/O error, not even when the database closes. SQLite would skip the pages that it
+has already copied, see its next sync succeed, and remove the WAL with their only copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import apsw
+
+from dwd.base.errors import Busy, NoSpace, StorageFailed
+from dwd.meta.store.database import PAGE_BYTES, translated
+from dwd.runtime.failed_syncs import skip_closing_checkpoint
+
+
+class Checkpointer:
+    """Makes all checkpoints of the writer's connection, on the group's thread."""
+
+    def __init__(self, connection: apsw.Connection, wal_bytes_max: Callable[[], float]) -> None:
+        self._connection, self._wal_bytes_max = connection, wal_bytes_max
+        self._failure: StorageFailed | None = None
+        self._wal_pages = self._pages_at_last_attempt = 0
+        connection.set_wal_hook(self._note_commit)
+
+    def run(self, *, truncate: bool = False) -> bool:
+        """Returns whether all commits are now durable in the database file. A long read prevents that.
+
+        Raises NoSpace, Busy, Corrupt or StorageFailed.
+        """
+        if self._failure is not None:
+            raise self._failure
+        mode = apsw.SQLITE_CHECKPOINT_TRUNCATE if truncate else apsw.SQLITE_CHECKPOINT_RESTART
+        try:
+            with translated("creating a checkpoint"):
+                try:
+                    self._connection.wal_checkpoint(mode=mode)
+                except apsw.BusyError:
+                    frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+                    return frames == moved
+        except StorageFailed as error:
+            self.note_failure(error)
+            raise
+        self._wal_pages = self._pages_at_last_attempt = 0
+        return True
+
+    def limit_wal(self) -> None:
+        """Empties the WAL if it has outgrown its limit. After a blocked attempt, it may grow by as much again."""
+        if (self._wal_pages - self._pages_at_last_attempt) * PAGE_BYTES > self._wal_bytes_max():
+            self._pages_at_last_attempt = self._wal_pages
+            with suppress(NoSpace, Busy):
+                self.run(truncate=True)
+
+    def note_failure(self, error: StorageFailed) -> None:
+        """Refuses all later checkpoints, unless the disk was only full."""
+        if not isinstance(error, NoSpace):
+            self._failure = error
+
+    def close(self) -> None:
+        """Empties the WAL if it can, and always closes the connection. Raises Corrupt or StorageFailed."""
+        is_durable = False
+        try:
+            with suppress(NoSpace, Busy):
+                is_durable = self.run(truncate=True)
+        finally:
+            if not is_durable:
+                skip_closing_checkpoint(self._connection)
+            self._connection.close()
+
+    def _note_commit(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
+        self._wal_pages = wal_pages
+        self._pages_at_last_attempt = min(self._pages_at_last_attempt, wal_pages)
+        return apsw.SQLITE_OK

@@ -1,0 +1,49 @@
+"""Prepares a database before it becomes a group's live one: creates the first, or verifies a snapshot."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+
+from dwd.base.errors import Corrupt
+from dwd.base.ids import ClusterId, GroupId
+from dwd.meta.core.versions import Versions
+from dwd.meta.store import database
+from dwd.meta.store.generations import Generations
+from dwd.raft.core.types import SnapshotMeta
+
+
+def create_first(generations: Generations, cluster: ClusterId, group: GroupId, version: int, vfs: str) -> Path:
+    """Creates an empty database and makes it live.
+
+    Raises Corrupt if an existing database has applied entries: it has lost its CURRENT file, and may be the last copy.
+    """
+    for path in generations.databases():
+        if database.applied_in(path, vfs) > 0:
+            raise Corrupt("meta.current_missing", f"{path} contains data, but the CURRENT file is missing")
+    generations.sweep()
+    path = generations.prepare()
+    with closing(database.connect(path, vfs=vfs, create=True)) as connection:
+        database.create(connection, cluster=cluster, group=group, version=version)
+        connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+    generations.make_live(path)
+    return path
+
+
+def verify_snapshot(
+    source: Path, expected: SnapshotMeta, cluster: ClusterId, group: GroupId, versions: Versions, vfs: str
+) -> None:
+    """Raises Corrupt or VersionRefused unless `source` is the group's database at the expected position."""
+    with closing(database.connect(source, vfs=vfs)) as connection:
+        try:
+            database.check_identity(connection, cluster=cluster, group=group, versions=versions)
+            position = database.read_position(connection)
+        except apsw.Error as error:
+            raise Corrupt("meta.snapshot_damaged", f"the snapshot is corrupt: {error}") from error
+    if position != expected:
+        raise Corrupt(
+            "meta.snapshot_position",
+            f"the snapshot is at index {position.index} of term {position.term}, expected index {expected.index}",
+        )

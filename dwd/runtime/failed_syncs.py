@@ -1,0 +1,65 @@
+"""Keeps the bytes that a failed sync has lost from being trusted.
+
+After a failed sync, Linux keeps the lost pages in its cache and marks them clean. Reads return them, and the next sync
+succeeds, until the pages are evicted or the machine reboots. So a file is never synced twice after a failure, and a
+file that is appended to is read from the disk when it is opened.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from pathlib import Path
+
+import apsw
+
+from dwd.base.errors import StorageFailed
+from dwd.base.units import MIB
+from dwd.runtime.files import Files
+
+READ_BYTES = 4 * MIB
+CHECKPOINT_PAGES = 1_000
+"""SQLite's default."""
+
+
+def reload_from_disk(files: Files, path: Path) -> None:
+    """Syncs the file, and replaces its cached pages with what the disk holds. Raises StorageFailed or Busy."""
+    with closing(files.open(path)) as file:
+        try:
+            file.sync()
+            file.drop_cache(0, 0)
+            for offset in range(0, file.size(), READ_BYTES):
+                file.read_at(offset, READ_BYTES)
+        except StorageFailed as error:
+            # Until it is mounted again, ext4 can refuse to read the blocks whose write has failed.
+            hint = "check the disk with `dmesg`; after a failed write, unmount and mount its file system, or reboot"
+            raise StorageFailed(error.code, error.message, hint=hint, **error.fields) from error
+
+
+def reload_wal(files: Files, database: Path) -> None:
+    """Calls `reload_from_disk` for the WAL of a SQLite database, before its first connection is opened.
+
+    The database file needs no such care: the WAL stays until a checkpoint has synced its pages there.
+    """
+    if files.exists(wal := Path(f"{database}-wal")):
+        reload_from_disk(files, wal)
+
+
+def raise_checkpoint_errors(connection: apsw.Connection, pages: int = CHECKPOINT_PAGES) -> None:
+    """Replaces SQLite's automatic checkpoints, which ignore a failed sync, with checkpoints that fail the commit."""
+
+    def checkpoint(committed: apsw.Connection, _schema: str, wal_pages: int) -> int:
+        if wal_pages >= pages:
+            try:
+                with suppress(apsw.FullError, apsw.BusyError, apsw.LockedError):  # the next commit tries again
+                    committed.wal_checkpoint()
+            except apsw.IOError:
+                skip_closing_checkpoint(committed)
+                return apsw.SQLITE_IOERR_FSYNC
+        return apsw.SQLITE_OK
+
+    connection.set_wal_hook(checkpoint)
+
+
+def skip_closing_checkpoint(connection: apsw.Connection) -> None:
+    """Keeps the connection from checkpointing and removing the WAL when it closes. Errors there go unreported."""
+    connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
