@@ -15,6 +15,7 @@ from pathlib import Path
 
 from dwd.base.units import KIB
 from dwd.features.diagnosis.core.machine import Disk, Process
+from dwd.runtime.mounts import find_mount
 from dwd.runtime.resources import ROOT, cores, kernel_text, memory_bytes
 from dwd.runtime.system_errors import count_open
 
@@ -73,14 +74,8 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
 
 
 def _file_system(path: Path, root: Path) -> str:
-    """Returns the type of the innermost mount above `path`. A later mount hides an earlier one."""
-    depth, kind = -1, ""
-    for line in kernel_text(root / "proc/self/mountinfo").splitlines():
-        mount, _, source = line.partition(" - ")
-        point = Path(re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), mount.split()[4]))
-        if path.is_relative_to(point) and len(point.parts) >= depth:
-            depth, kind = len(point.parts), source.split()[0]
-    return kind
+    mount = find_mount(path, kernel_text(root / "proc/self/mountinfo"))
+    return "" if mount is None else mount.file_system
 
 
 def _kibibytes(status: str, name: str) -> int:

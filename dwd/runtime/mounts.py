@@ -1,0 +1,32 @@
+"""Reads the kernel's table of mounts. Source: proc_pid_mountinfo(5)."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from dwd.base.frozen import frozen
+
+
+@frozen
+class Mount:
+    """The directory `root` of a file system, mounted at `point`. For a bind mount, `root` can be other than /."""
+
+    point: Path
+    root: Path
+    file_system: str
+
+
+def find_mount(path: Path, mountinfo: str) -> Mount | None:
+    """Returns the innermost mount at or above `path`. A later mount hides an earlier one."""
+    innermost: Mount | None = None
+    for line in mountinfo.splitlines():
+        fields, _, source = line.partition(" - ")
+        root, point = map(_unescape, fields.split()[3:5])
+        if path.is_relative_to(point) and (innermost is None or point.is_relative_to(innermost.point)):
+            innermost = Mount(point=point, root=root, file_system=source.split()[0])
+    return innermost
+
+
+def _unescape(field: str) -> Path:
+    return Path(re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), field))
